@@ -9,6 +9,8 @@ import pytest
 
 from rostra.v1 import catalog_pb2 as catalog
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+from rostra.v1.queries_pb2 import ExecuteQueryRequest
+from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
 pytestmark = pytest.mark.process
 
@@ -74,7 +76,7 @@ def check_long_lists(holder, asked, datacenter=""):
             assert (len(whole.instances), whole.next, watched.more) == (end, "", False)
             assert whole.instances == watched.instances
 
-        add_instances(holder, 960, 2600)
+        add_instances(holder, 960, 1050)
         for call, way_out in (
             (lambda: stub.ListServiceInstances(request(), timeout=LIMIT_S), "paged"),
             (lambda: next(watch()), "in_parts"),
@@ -82,20 +84,23 @@ def check_long_lists(holder, asked, datacenter=""):
             with pytest.raises(grpc.RpcError, match=f'more than 4 MiB: set .?"{way_out}') as refused:
                 call()
             assert refused.value.code() is grpc.StatusCode.UNIMPLEMENTED
-        names = [f"wide-{number:04}" for number in range(2600)]
+        names = [f"wide-{number:04}" for number in range(1050)]
         instances = all_pages(stub.ListServiceInstances, request(), "instances")
         assert [(each.service.id, each.checks[0].output) for each in instances] == [(name, OUTPUT) for name in names]
-        assert len(stub.ListServiceInstances(request(without_check_outputs=True), timeout=LIMIT_S).instances) == 2600
+        assert len(stub.ListServiceInstances(request(without_check_outputs=True), timeout=LIMIT_S).instances) == 1050
         for method, of_checks in (
             (stub.ListChecks, catalog.ListChecksRequest(header=header, service="wide")),
             (stub.ListNodeServices, catalog.ListNodeServicesRequest(header=header, node="wide")),
         ):
             assert [check.check_id for check in all_pages(method, of_checks, "checks")] == names
 
+        query = ExecuteQueryRequest(header=header, forwarded={"service": {"service": "wide"}})
+        assert all_pages(QueryServiceStub(channel).ExecuteQuery, query, "instances") == instances
+
         messages = watch(in_parts=True)
         assert next_list(messages) == instances
-        add_instances(holder, 2600, 2601)
-        assert len(next_list(messages)) == 2601
+        add_instances(holder, 1050, 1051)
+        assert len(next_list(messages)) == 1051
         messages.cancel()
 
 

@@ -501,6 +501,8 @@ class ExecuteQueryRequest(_message.Message):
     CLIENT_FIELD_NUMBER: _builtins.int
     FORWARDED_FIELD_NUMBER: _builtins.int
     WITHOUT_CHECK_OUTPUTS_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """ID or name."""
     limit: _builtins.int
@@ -513,6 +515,12 @@ class ExecuteQueryRequest(_message.Message):
     """Address of the client, for "_ip"."""
     without_check_outputs: _builtins.bool
     """Leave out the outputs of checks. Ignored before version 0.5."""
+    paged: _builtins.bool
+    """Return one page, in order of node name and service ID. Not with "limit" or "near"; the query's own "near" is ignored. All pages are
+    from the datacenter of the first. A server before version 0.5 always returns all.
+    """
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -539,10 +547,12 @@ class ExecuteQueryRequest(_message.Message):
         client: _builtins.str = ...,
         forwarded: Global___PreparedQuery | None = ...,
         without_check_outputs: _builtins.bool = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent", b"agent", "client", b"client", "forwarded", b"forwarded", "header", b"header", "limit", b"limit", "near", b"near", "options", b"options", "query", b"query", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "agent", b"agent", "client", b"client", "forwarded", b"forwarded", "header", b"header", "limit", b"limit", "near", b"near", "options", b"options", "paged", b"paged", "query", b"query", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -561,6 +571,7 @@ class ExecuteQueryResponse(_message.Message):
     FAILOVERS_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     SORTED_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """The service that was looked for."""
     dns_ttl: _builtins.str
@@ -570,10 +581,12 @@ class ExecuteQueryResponse(_message.Message):
     failovers: _builtins.int
     """Number of other datacenters that were asked."""
     sorted: _builtins.bool
-    """Whether the nearest instances come first. Otherwise their order is random."""
+    """Whether the nearest instances come first. Otherwise their order is random, except in pages."""
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def instances(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.ServiceInstance]:
-        """Healthy instances: in random order, or the nearest first. UNIMPLEMENTED if they take more than 4 MiB: then set "limit"."""
+        """Healthy instances: in random order, or the nearest first. UNIMPLEMENTED if they take more than 4 MiB: then set "limit" or "paged"."""
 
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:
@@ -589,10 +602,11 @@ class ExecuteQueryResponse(_message.Message):
         failovers: _builtins.int = ...,
         meta: _common_pb2.ReadMeta | None = ...,
         sorted: _builtins.bool = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["datacenter", b"datacenter", "dns_ttl", b"dns_ttl", "failovers", b"failovers", "instances", b"instances", "meta", b"meta", "service", b"service", "sorted", b"sorted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["datacenter", b"datacenter", "dns_ttl", b"dns_ttl", "failovers", b"failovers", "instances", b"instances", "meta", b"meta", "next", b"next", "service", b"service", "sorted", b"sorted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -73,7 +73,9 @@ class QueryRunner:
         try:
             with acting_for(self._token()):
                 async with asyncio.timeout(TIMEOUT_S):
-                    result = await self._queries.of(datacenter).execute(query, options, asker=asker, timeout_s=EXECUTION_S)
+                    result = await self._queries.of(datacenter).execute(
+                        query, options, asker=asker, without_outputs=True, timeout_s=EXECUTION_S
+                    )
         except (NotFound, BadRequest):  # the catalog refuses names that no query can have, and the ID of a template
             return None
         except TimeoutError:

@@ -49,6 +49,14 @@ def test_a_program_registers_finds_and_watches_until_its_token_is_deleted(build:
         refused = at_client.run(tmp_path, "register", "db", "5432")
         assert (refused.returncode, "lacks permission" in refused.stderr) == (1, True), refused.stderr
 
+        meta, ports = {f"k{number}": "x" * 512 for number in range(64)}, range(1, 10)  # three pages or parts
+        for port in ports:
+            server.api.register(f"wide-{port}", "127.0.0.33", Service={"Service": "web", "Port": port, "Meta": meta})
+        line = " ".join([f"web: {client.host}:8080", *(f"127.0.0.33:{port}" for port in ports)])
+        assert at_client.run(tmp_path, "find", "web").stdout == f"{line}\n"
+        for watch in services:
+            watch.wait_for_line(f"^{line}$", SOON_S)
+
         server.processes[-1].send(signal.SIGTERM)
         for watch in (*services, key):
             watch.wait_for_line("^trying again: ", SOON_S)

@@ -46,7 +46,10 @@ class Queries:
     def of(self, datacenter: str) -> Any:
         return SimpleNamespace(execute=partial(self._execute, datacenter))
 
-    async def _execute(self, datacenter: str, query: str, options: Any, *, asker: Asker, timeout_s: float) -> Result[Found]:
+    async def _execute(
+        self, datacenter: str, query: str, options: Any, *, asker: Asker, without_outputs: bool, timeout_s: float
+    ) -> Result[Found]:
+        assert without_outputs, "error pages as outputs would make the answer too large"
         await self.answers.wait()
         if datacenter == "dc9":
             raise NoPath

@@ -71,7 +71,7 @@ from rostra.common.model.topics import ACCESS_TOPIC, Topic
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.pages import RAISED_BYTES, Page
+from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
 from rostra.v1 import acl_pb2, acl_pb2_grpc, common_pb2
 
@@ -185,8 +185,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def ListAdmittedNodes(self, request: acl_pb2.ListAdmittedNodesRequest, context: Any) -> acl_pb2.ListAdmittedNodesResponse:
         await self._require(Level.READ, request.header)
-        listed = (await self._fresh_members(request.header)).listed(request.after)
-        answer, page = acl_pb2.ListAdmittedNodesResponse(), Page(paged=request.paged, max_bytes=RAISED_BYTES)
+        answer, page = acl_pb2.ListAdmittedNodesResponse(), NamedPage(request, "admitted", max_bytes=RAISED_BYTES)
+        listed = (await self._fresh_members(request.header)).listed(page.after[0])
         await page.fill(answer.nodes, listed, lambda node: acl_pb2.AdmittedNode(**asdict(node)))
         answer.next = page.next
         return answer

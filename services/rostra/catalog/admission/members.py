@@ -40,9 +40,9 @@ class Members:
 
     def listed(self, after: str) -> Iterator[tuple[str, AdmittedNode]]:
         """The nodes behind the folded name ``after`` with their folded names, in order."""
-        for name in sorted(name for name in self._store.access.tokens.members if name > after):
-            if (record := self._store.access.member(name)) is not None:
-                yield name, self._shown(record)
+        while after := next(self._store.access.tokens.members.irange(after, inclusive=(False, True)), ""):
+            if (record := self._store.access.member(after)) is not None:
+                yield after, self._shown(record)
 
     async def remove(self, name: str, *, revokes: bool, author: Author) -> NodeRemoval:
         """Each step may be repeated. The record goes after Raft and the invitation, because the machine could return through either."""

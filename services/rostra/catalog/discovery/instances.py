@@ -8,8 +8,9 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from rostra.catalog.discovery.reads import Entries, has_meta
+from rostra.catalog.discovery.reads import has_meta
 from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.topic_walks import capture_instances
 from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.filters import Predicate
@@ -56,7 +57,7 @@ class InstanceWatch:
 
     async def update(self, store: Store, caller: Caller) -> bool:
         """Takes the list of this moment. Returns whether it must be sent."""
-        entries = Entries(lambda: store).instances(fold(self._request.service))
+        entries = capture_instances(store, fold(self._request.service))
         selects, before = selection(self._request, caller, self._wanted), self._instances
         found: list[ServiceInstance] = []
         is_same = True

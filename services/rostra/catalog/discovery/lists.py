@@ -5,7 +5,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import merge
-from operator import attrgetter, itemgetter
+from itertools import chain
+from operator import itemgetter
 from typing import Final
 
 from msgspec.structs import replace
@@ -14,6 +15,7 @@ from rostra.catalog.discovery.instances import instance_message, selection
 from rostra.catalog.discovery.inventory import Inventory
 from rostra.catalog.discovery.reads import Entries, find_node, has_meta
 from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.tables import Key
 from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, sees_service, visible_set
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
@@ -28,14 +30,16 @@ from rostra.common.model.proto import (
     status_from_proto,
     summary_to_proto,
 )
-from rostra.common.rpc.pages import RAISED_BYTES, Page, PageKey, parts_of
-from rostra.common.rpc.time_slices import begin_request, in_slices
+from rostra.common.rpc.pages import RAISED_BYTES, NamedPage, PageKey
+from rostra.common.rpc.time_slices import begin_request, in_slices, sorted_in_slices
 from rostra.v1 import catalog_pb2, gossip_pb2
 from rostra.v1.common_pb2 import ReadMeta
 
 SERVICE: Final = "service"
 CHECK: Final = "check"
 """The first parts of the keys in the list of a node, which has both."""
+COORDINATE_PAGES: Final = 16
+"""A page of coordinates is as large as so many others, about 17,000 nodes, because each one asks gossip for all of its coordinates."""
 
 
 class CatalogLists:
@@ -48,14 +52,15 @@ class CatalogLists:
     async def nodes(
         self, request: catalog_pb2.ListNodesRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
     ) -> catalog_pb2.ListNodesResponse:
-        found = Entries(self._store, paged=request.paged, after=request.after).of_table(lambda store: store.nodes)
+        page = NamedPage(request, "nodes")
+        found = Entries(self._store, page).of_table(lambda store: store.nodes)
         node_meta = dict(request.node_meta)
 
         def shown(node: Node) -> catalog_pb2.Node | None:
             is_listed = sees_node(caller, node.name) and has_meta(node, node_meta) and (wanted is None or wanted(node))
             return node_to_proto(node) if is_listed else None
 
-        answer, page = catalog_pb2.ListNodesResponse(meta=meta), Page(paged=request.paged)
+        answer = catalog_pb2.ListNodesResponse(meta=meta)
         await page.fill(answer.nodes, found, shown, await begin_request())
         answer.next = page.next
         return answer
@@ -63,41 +68,33 @@ class CatalogLists:
     async def services(
         self, request: catalog_pb2.ListServicesRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
     ) -> catalog_pb2.ListServicesResponse:
-        entries, node_meta = Entries(self._store, paged=request.paged, after=request.after), dict(request.node_meta)
-
-        def summaries() -> Iterator[tuple[str, ServiceSummary | None]]:
-            for name in entries.service_names():
-                if not caller.allows(Resource.SERVICE, Level.READ, name):
-                    yield name, None
-                elif not node_meta:
-                    yield name, self._store().summary(name)
-                else:
-                    tags, count = set[str](), 0
-                    for _, each in entries.live_instances(fold(name)):
-                        if each.service.name == name and sees_node(caller, each.node.name) and has_meta(each.node, node_meta):
-                            tags.update(each.service.tags)
-                            count += 1
-                        yield name, None
-                    yield name, ServiceSummary(name, tuple(sorted(tags)), count) if count else None
+        page = NamedPage(request, "services")
+        entries, node_meta = Entries(self._store, page), dict(request.node_meta)
+        if node_meta:
+            found = entries.summaries_on(lambda node: has_meta(node, node_meta) and sees_node(caller, node.name))
+        else:
+            found = entries.summaries()
 
         def shown(summary: ServiceSummary) -> catalog_pb2.ServiceSummary | None:
-            return summary_to_proto(summary) if wanted is None or wanted(summary) else None
+            is_listed = caller.allows(Resource.SERVICE, Level.READ, summary.name) and (wanted is None or wanted(summary))
+            return summary_to_proto(summary) if is_listed else None
 
-        answer, page = catalog_pb2.ListServicesResponse(meta=meta), Page(paged=request.paged)
-        await page.fill(answer.services, summaries(), shown, await begin_request())
+        answer = catalog_pb2.ListServicesResponse(meta=meta)
+        await page.fill(answer.services, found, shown, await begin_request())
         answer.next = page.next
         return answer
 
     async def instances(
         self, request: catalog_pb2.ListServiceInstancesRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
     ) -> catalog_pb2.ListServiceInstancesResponse:
-        found = Entries(self._store, paged=request.paged, after=request.after).instances(fold(request.service))
+        page = NamedPage(request, f"instances/{fold(request.service)}", parts=2)
+        found = Entries(self._store, page).instances(fold(request.service))
         selects = selection(request, caller, wanted)
 
         def shown(instance: ServiceInstance) -> catalog_pb2.ServiceInstance | None:
             return instance_message(instance, without_outputs=request.without_check_outputs) if selects(instance) else None
 
-        answer, page = catalog_pb2.ListServiceInstancesResponse(meta=meta), Page(paged=request.paged)
+        answer = catalog_pb2.ListServiceInstancesResponse(meta=meta)
         await page.fill(answer.instances, found, shown, await begin_request())
         answer.next = page.next
         return answer
@@ -105,11 +102,12 @@ class CatalogLists:
     async def node_services(
         self, request: catalog_pb2.ListNodeServicesRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
     ) -> catalog_pb2.ListNodeServicesResponse:
-        kind, after = parts_of(request.after, 2)
+        page = NamedPage(request, f"node/{fold(request.node)}", parts=2)
+        kind, after = page.after
         node = find_node(self._store(), request.node)
         if node is None or not sees_node(caller, node.name):
             return catalog_pb2.ListNodeServicesResponse(meta=meta)
-        entries = Entries(self._store, paged=request.paged, after=request.after)
+        entries = Entries(self._store, page)
         services = () if kind == CHECK else entries.services_on(fold(node.name), after)
         checks = entries.checks_on(fold(node.name), after if kind == CHECK else "")
 
@@ -120,7 +118,7 @@ class CatalogLists:
         def shown_check(check: Check) -> catalog_pb2.Check | None:
             return _check_message(check, without_output=request.without_check_outputs) if sees_check(caller, check) else None
 
-        answer, page = catalog_pb2.ListNodeServicesResponse(node=node_to_proto(node), meta=meta), Page(paged=request.paged)
+        answer = catalog_pb2.ListNodeServicesResponse(node=node_to_proto(node), meta=meta)
         page.count(answer.node)
         time_slice = await begin_request()
         await page.fill(answer.services, (((SERVICE, key[1]), each) for key, each in services), shown_service, time_slice)
@@ -131,33 +129,43 @@ class CatalogLists:
     async def checks(
         self, request: catalog_pb2.ListChecksRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
     ) -> catalog_pb2.ListChecksResponse:
-        entries, node_meta = Entries(self._store, paged=request.paged, after=request.after), dict(request.node_meta)
+        node_meta = dict(request.node_meta)
         found: Iterable[tuple[PageKey, Check | None]]
         match request.WhichOneof("scope"):
             case "node":
-                found = entries.checks_on(fold(request.node), parts_of(request.after, 2)[1])
+                page = NamedPage(request, f"checks/node/{fold(request.node)}", parts=2)
+                found = Entries(self._store, page).checks_on(fold(request.node), page.after[1])
             case "service":
-                found = entries.checks_of_service(fold(request.service))
+                page = NamedPage(request, f"checks/service/{fold(request.service)}", parts=3)
+                found = Entries(self._store, page).checks_of_service(fold(request.service))
             case _:
-                found = entries.checks_in(status_from_proto(request.state) if request.state else None)
+                page = NamedPage(request, f"checks/state/{request.state}", parts=2)
+                found = Entries(self._store, page).checks_in(status_from_proto(request.state) if request.state else None)
+        node_of = self._nodes(page) if node_meta else None
 
         def shown(check: Check) -> catalog_pb2.Check | None:
             is_listed = (
                 sees_check(caller, check)
-                and (not node_meta or has_meta(self._store().nodes.get(fold(check.node)), node_meta))
+                and (node_of is None or has_meta(node_of(fold(check.node)), node_meta))
                 and (wanted is None or wanted(check))
             )
             return _check_message(check, without_output=request.without_check_outputs) if is_listed else None
 
-        answer, page = catalog_pb2.ListChecksResponse(meta=meta), Page(paged=request.paged)
+        answer = catalog_pb2.ListChecksResponse(meta=meta)
         await page.fill(answer.checks, found, shown, await begin_request())
         answer.next = page.next
         return answer
 
+    def _nodes(self, page: NamedPage) -> Callable[[str], Node | None]:
+        """Finds the nodes of the page's entries by folded name."""
+        nodes = self._store().nodes
+        return nodes.frozen().__getitem__ if page.is_whole else nodes.get
+
     async def inventory(
         self, request: catalog_pb2.ListInventoryRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
     ) -> catalog_pb2.ListInventoryResponse:
-        entries = Entries(self._store, paged=request.paged, after=request.after)
+        page = NamedPage(request, "inventory")
+        entries = Entries(self._store, page)
 
         def inventories() -> Iterator[tuple[str, Inventory | None]]:
             for name in entries.service_names():
@@ -169,7 +177,7 @@ class CatalogLists:
                     yield name, None
                 yield name, inventory
 
-        answer, page = catalog_pb2.ListInventoryResponse(meta=meta), Page(paged=request.paged)
+        answer = catalog_pb2.ListInventoryResponse(meta=meta)
         await page.fill(answer.services, inventories(), Inventory.to_proto, await begin_request())
         answer.next = page.next
         answer.hides = not request.after and await self._hides_instances(caller)
@@ -179,7 +187,7 @@ class CatalogLists:
         """Looks at the whole catalog: an answer for each page would tell between which names the hidden ones are."""
         if visible_set(caller, CATALOG):
             store = self._store()
-            nodes = dict(store.nodes.items())
+            nodes = store.nodes.frozen()
             async for (node, _), service in in_slices(store.services.capture(), await begin_request()):
                 if not sees_service(caller, nodes[node].name, service.name):
                     return True
@@ -189,22 +197,28 @@ class CatalogLists:
         self, request: catalog_pb2.ListNodeCoordinatesRequest, caller: Caller, of_members: Mapping[str, Coordinate]
     ) -> catalog_pb2.ListNodeCoordinatesResponse:
         """Pages are in order of the folded name, as the store is. A whole list is in order of the name itself."""
-        after = parts_of(request.after, 2)
-        nodes = Entries(self._store, paged=request.paged, after=after[0]).of_table(lambda store: store.nodes)
+        page = NamedPage(request, "coordinates", parts=2, max_bytes=RAISED_BYTES)
+        page.page_bytes *= COORDINATE_PAGES
+        nodes = Entries(self._store, page).of_table(lambda store: store.nodes)
         told = (
             ((key, node.name), None if node.coordinate is None or node.name in of_members else (node.name, node.coordinate))
             for key, node in nodes
         )
-        gossiped = sorted((key, (name, each)) for name, each in of_members.items() if (key := (fold(name), name)) > after)
+        gossiped = (((fold(name), name), (name, each)) for name, each in of_members.items())
+        time_slice = await begin_request()
+        found: Iterable[tuple[Key, tuple[str, Coordinate] | None]]
+        if page.is_whole:
+            found = await sorted_in_slices(chain(told, gossiped), lambda entry: entry[0][1], time_slice)
+        else:
+            behind = await sorted_in_slices((entry for entry in gossiped if entry[0] > page.after), itemgetter(0), time_slice)
+            found = merge(told, behind, key=itemgetter(0))
 
         def shown(named: tuple[str, Coordinate]) -> gossip_pb2.MemberCoordinate | None:
             name, coordinate = named
             return gossip_pb2.MemberCoordinate(name=name, coordinate=coordinate_to_proto(coordinate)) if sees_node(caller, name) else None
 
-        answer, page = catalog_pb2.ListNodeCoordinatesResponse(), Page(paged=request.paged, max_bytes=RAISED_BYTES)
-        await page.fill(answer.coordinates, merge(told, gossiped, key=itemgetter(0)), shown, await begin_request())
-        if not request.paged:
-            answer.coordinates.sort(key=attrgetter("name"))
+        answer = catalog_pb2.ListNodeCoordinatesResponse()
+        await page.fill(answer.coordinates, found, shown, time_slice)
         answer.next = page.next
         return answer
 

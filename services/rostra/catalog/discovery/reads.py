@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain, islice, takewhile
-from typing import TypeVar
+from typing import Final, TypeVar
+
+from sortedcontainers import SortedDict
 
 from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store import topic_walks
 from rostra.catalog.store.store import Store, fold
-from rostra.catalog.store.tables import Changing, Key, Table
+from rostra.catalog.store.tables import Changing, FrozenTable, Key, Table
 from rostra.catalog.store.topic_walks import capture_instances
-from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.sessions import Session
 from rostra.common.model.topics import Topic
-from rostra.common.rpc.pages import CHUNK, entries_behind, parts_of
+from rostra.common.rpc.pages import CHUNK, NamedPage, entries_behind
+
+FIRST: Final[Key] = ("", "")
+"""Sorts before all keys. It is also the key of entries of a whole list, which need none."""
 
 R = TypeVar("R", bound=Changing)
 
@@ -36,77 +43,112 @@ def has_meta(node: Node | None, wanted: Mapping[str, str]) -> bool:
 class Entries:
     """The entries for one answer, with their keys. The store may change while they are read, in slices. All names are folded.
 
-    A whole list is captured at the call, so it is that of one moment. A page is read from the live store, from the key in ``after`` on:
-    a capture for each page would make the work quadratic. ``store`` returns the present store, which a restore replaces.
+    A whole list is captured at the call, so it is that of one moment. A page is read from the live store, from its key on: a capture for
+    each page would make the work quadratic. ``store`` returns the present store, which a restore replaces. A record that is None stands
+    for a step without an entry.
     """
 
-    def __init__(self, store: Callable[[], Store], *, paged: bool = False, after: str = "") -> None:
+    def __init__(self, store: Callable[[], Store], page: NamedPage) -> None:
         self._store = store
-        self._after = after
-        self._is_whole = not paged and not after
+        self._after = page.after
+        self._is_whole = page.is_whole
 
     def of_table(self, table: Callable[[Store], Table[str, R]]) -> Iterator[tuple[str, R]]:
         """The records of a table whose keys are names or IDs."""
         if self._is_whole:
             return table(self._store()).capture()
-        return entries_behind(lambda key: table(self._store()).behind(key, CHUNK), self._after)
+        return entries_behind(lambda key: table(self._store()).behind(key, CHUNK), self._after[0])
+
+    def sessions(self, node: str) -> Iterator[tuple[str, Session]]:
+        """At least the sessions on the node; empty: on all. Those of a node are not kept in order, so only a few are sorted."""
+        table = self._store().sessions
+        if not node or table.count_on(node) > topic_walks.AT_ONCE:
+            return self.of_table(lambda store: store.sessions)
+        return ((key, session) for session in table.on(node) if (key := fold(session.id)) > self._after[0])
 
     def service_names(self) -> Iterator[str]:
         """The service names in each spelling. They are always read from the live store."""
-        after = self._after
+        after = self._after[0]
         while names := list(islice(self._store().name_uses.irange(after, inclusive=(False, True)), CHUNK)):
             yield from names
             after = names[-1]
 
+    def summaries(self) -> Iterator[tuple[str, ServiceSummary | None]]:
+        if self._is_whole:
+            return ((each.name, each) for each in self._store().summaries())
+        return ((name, self._store().summary(name)) for name in self.service_names())
+
+    def summaries_on(self, counts: Callable[[Node], bool]) -> Iterator[tuple[str, ServiceSummary | None]]:
+        """The summaries of the instances on the nodes for which ``counts`` is true."""
+        if self._is_whole:
+            return _captured_summaries(self._store().nodes.capture(), self._store().services.frozen(), counts)
+        return self._live_summaries(counts)
+
+    def _live_summaries(self, counts: Callable[[Node], bool]) -> Iterator[tuple[str, ServiceSummary | None]]:
+        for name in self.service_names():
+            tags, count = set[str](), 0
+            for _, each in self.live_instances(fold(name)):
+                if each.service.name == name and counts(each.node):
+                    tags.update(each.service.tags)
+                    count += 1
+                yield name, None
+            yield name, ServiceSummary(name, tuple(sorted(tags)), count) if count else None
+
     def instances(self, service: str) -> Iterator[tuple[Key, ServiceInstance]]:
         if self._is_whole:
             return capture_instances(self._store(), service)
-        node, service_id = parts_of(self._after, 2)
-        return self.live_instances(service, (node, service_id))
+        return self.live_instances(service, (self._after[0], self._after[1]))
 
-    def live_instances(self, service: str, after: Key = ("", "")) -> Iterator[tuple[Key, ServiceInstance]]:
-        keys = self._store().instance_keys(service)
-        for key in keys[bisect_right(keys, after) :]:
-            if (instance := self._store().instance(key)) is not None and fold(instance.service.name) == service:
-                yield key, instance
+    def live_instances(self, service: str, after: Key = FIRST) -> Iterator[tuple[Key, ServiceInstance]]:
+        return entries_behind(lambda key: self._store().instances_behind(service, key, CHUNK), after)
 
     def services_on(self, node: str, after: str) -> Iterator[tuple[Key, Service]]:
         """The services on the node, behind the ID ``after``."""
         if self._is_whole:
-            return (((node, fold(service.id)), service) for service in self._store().services_on(node))
+            return ((FIRST, service) for service in self._store().services_on(node))
         return _on_node(lambda: self._store().services, node, after)
 
     def checks_on(self, node: str, after: str) -> Iterator[tuple[Key, Check]]:
         """The checks on the node, behind the ID ``after``."""
         if self._is_whole:
-            return _with_keys(self._store().checks_on(node))
+            return ((FIRST, check) for check in self._store().checks_on(node))
         return _on_node(lambda: self._store().checks, node, after)
 
-    def checks_in(self, status: HealthStatus | None) -> Iterator[tuple[Key, Check | None]]:
+    def checks_in(self, status: HealthStatus | None) -> Iterator[tuple[Key, Check]]:
         """The checks in that state; None: in any."""
         if self._is_whole:
-            return self._store().checks.capture() if status is None else _with_keys(self._store().checks_in(status))
-        node, check_id = parts_of(self._after, 2)
-        checks = entries_behind(lambda key: self._store().checks.behind(key, CHUNK), (node, check_id))
-        return ((key, check if status in (None, check.status) else None) for key, check in checks)
+            return self._store().checks.capture() if status is None else ((FIRST, each) for each in self._store().checks_in(status))
+        after = (self._after[0], self._after[1])
+        if status is None:
+            return entries_behind(lambda key: self._store().checks.behind(key, CHUNK), after)
+        return entries_behind(lambda key: self._store().checks_behind(status, key, CHUNK), after)
 
     def checks_of_service(self, service: str) -> Iterator[tuple[tuple[str, ...], Check | None]]:
         """The checks of the service's instances, without those of their nodes."""
-        after = parts_of(self._after, 3)
-        if self._is_whole:
-            return _own_checks(self.instances(service), after)
-        key = (after[0], after[1])
+        key = (self._after[0], self._after[1])
         begun = self._store().instance(key)  # the page before may have ended within its checks
         first = [(key, begun)] if begun is not None and fold(begun.service.name) == service else []
-        return _own_checks(chain(first, self.live_instances(service, key)), after)
+        return _own_checks(chain(first, self.instances(service)), self._after)
+
+
+def _captured_summaries(
+    nodes: Iterable[tuple[str, Node]], services: FrozenTable[Key, Service], counts: Callable[[Node], bool]
+) -> Iterator[tuple[str, ServiceSummary | None]]:
+    instances: Counter[str] = Counter()
+    tags: SortedDict[str, set[str]] = SortedDict()
+    for key, node in nodes:
+        yield "", None
+        if counts(node):
+            for service in services.between((key, ""), (f"{key}\0", "")):
+                instances[service.name] += 1
+                tags.setdefault(service.name, set()).update(service.tags)
+                yield "", None
+    for name, in_use in tags.items():
+        yield name, ServiceSummary(name, tuple(sorted(in_use)), instances[name])
 
 
 def _on_node(table: Callable[[], Table[Key, R]], node: str, after: str) -> Iterator[tuple[Key, R]]:
     return takewhile(lambda entry: entry[0][0] == node, entries_behind(lambda key: table().behind(key, CHUNK), (node, after)))
-
-
-def _with_keys(checks: Iterable[Check]) -> Iterator[tuple[Key, Check]]:
-    return (((fold(check.node), fold(check.check_id)), check) for check in checks)
 
 
 def _own_checks(instances: Iterable[tuple[Key, ServiceInstance]], after: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], Check | None]]:

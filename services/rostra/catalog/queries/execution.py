@@ -7,17 +7,22 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Mapping, Sequence
+import sys
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
+from itertools import chain, islice
 from typing import Any, Final
 
 from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog.discovery.instances import instance_message
-from rostra.catalog.queries.results import origin, selects, sort_by_distance
+from rostra.catalog.discovery.reads import Entries
+from rostra.catalog.queries.results import by_distance, origin, selects
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.tables import Key
 from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.model.catalog import ServiceInstance
@@ -27,9 +32,9 @@ from rostra.common.model.queries import PreparedQuery, QueryFailover
 from rostra.common.role_clients.calls import request_header
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
-from rostra.common.rpc.pages import Page
-from rostra.common.rpc.time_slices import in_slices
-from rostra.errors import RostraError
+from rostra.common.rpc.pages import NamedPage, Page
+from rostra.common.rpc.time_slices import in_slices, sorted_in_slices
+from rostra.errors import BadRequest, RostraError
 from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
@@ -48,53 +53,76 @@ class QueryExecution:
 
     async def run(self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest) -> queries_pb2.ExecuteQueryResponse:
         """Acts for the token of the query, or without one, for the caller. The caller must have waited until the state is fresh."""
+        page = NamedPage(request, f"query/{fold(query.service.service)}", parts=3)
+        if request.paged and (request.limit or request.near):
+            raise BadRequest('pages are in order of name, so "paged" cannot be set with "limit" or "near"', field="paged")
+        answer = queries_pb2.ExecuteQueryResponse(service=query.service.service, dns_ttl=query.dns_ttl, datacenter=self._datacenters.own)
         with acting_for(query.token or TOKEN.get()):
-            instances, is_sorted = await self._find(query, request)
-            answer = queries_pb2.ExecuteQueryResponse(
-                service=query.service.service,
-                instances=instances,
-                dns_ttl=query.dns_ttl,
-                datacenter=self._datacenters.own,
-                sorted=is_sorted,
-            )
-            if not answer.instances and query.service.failover != QueryFailover():
+            if not request.paged:
+                await self._find(query, request, answer)
+            elif request.after and self._datacenters.is_remote(page.after[0]):
+                await self._continue_in(page.after[0], query, request, answer)
+            else:
+                await self._find_page(page, query, request, answer)
+            if not answer.instances and not request.after and query.service.failover != QueryFailover():
                 await self._fail_over(query, request, answer)
         return answer
 
-    async def _find(self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest) -> tuple[Sequence[Any], bool]:
-        """The messages of the instances in this datacenter, and whether they are sorted by distance."""
+    async def _find(self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse) -> None:
+        """Adds the instances in this datacenter."""
         caller, store = await self._access.caller(), self._driver.state.store
         start = origin(store, request.near or query.service.near, request.agent, request.client)
-        found = await self._selected(query, caller, store, 0 if start else request.limit)
+        found: Iterable[ServiceInstance] = await self._selected(query, caller, store, 0 if start else request.limit)
         if start:
-            found = sort_by_distance(found, start, await self._coordinates(store, start, found))
-        messages: list[Any] = []
+            found = await sorted_in_slices(found, by_distance(start, await self._coordinates(store, start, found)))
+            answer.sorted = True
         convert = partial(instance_message, without_outputs=request.without_check_outputs)
-        page = Page(paged=False, advice='set "limit" or "without_check_outputs"')  # a random order cannot be continued
-        await page.fill(messages, (("", instance) for instance in found[: request.limit or None]), convert)
-        return messages, bool(start)
+        page = Page(paged=False, advice='set "limit", "without_check_outputs" or "paged"')
+        await page.fill(answer.instances, (("", each) for each in islice(found, min(request.limit, sys.maxsize) or None)), convert)
+        async for _ in in_slices(found if start else ()):
+            pass  # frees the instances behind the limit one by one: 100,000 at once take 0.15 s
+
+    async def _find_page(
+        self, page: NamedPage, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse
+    ) -> None:
+        """Adds a page of the instances in this datacenter. Its keys begin with the datacenter."""
+        caller, (_, node, service_id) = await self._access.caller(), page.after
+        found = Entries(lambda: self._driver.state.store, page).live_instances(fold(query.service.service), (node, service_id))
+        entries = (((self._datacenters.own, *key), each if _is_found(query, caller, each) else None) for key, each in found)
+        await page.fill(answer.instances, entries, partial(instance_message, without_outputs=request.without_check_outputs))
+        answer.next = page.next
+
+    async def _continue_in(
+        self, datacenter: str, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse
+    ) -> None:
+        """Adds a further page from another datacenter. The caller names it, so it must be one to which the query's token may go."""
+        if datacenter not in await self._others(query.service.failover):
+            raise BadRequest("after names a datacenter that the query does not use now: begin with the first page", field="after")
+        await self._ask(datacenter, query, request, answer)
 
     async def _selected(self, query: PreparedQuery, caller: Caller, store: Store, limit: int) -> list[ServiceInstance]:
         """The selected instances in random order. ``limit``: most of them; 0: all."""
-        keys = store.instance_keys(fold(query.service.service))
-        self._rng.shuffle(keys)
         found: list[ServiceInstance] = []
-        async for key in in_slices(keys):
-            instance = store.instance(key)
-            if (
-                instance is not None
-                and sees_service(caller, instance.node.name, instance.service.name)
-                and selects(query.service, instance)
-            ):
+        async for key in in_slices(self._drawn(store.instance_keys(fold(query.service.service)))):
+            if (instance := store.instance(key)) is not None and _is_found(query, caller, instance):
                 found.append(instance)
                 if len(found) == limit:
                     break
         return found
 
-    async def _coordinates(self, store: Store, start: str, found: Sequence[ServiceInstance]) -> Mapping[str, Coordinate]:
+    def _drawn(self, keys: list[Key]) -> Iterator[Key]:
+        """Takes the keys from the list in random order. A shuffle would be one long step, also for a small limit."""
+        while keys:
+            at = self._rng.randrange(len(keys))
+            keys[at], keys[-1] = keys[-1], keys[at]
+            yield keys.pop()
+
+    async def _coordinates(self, store: Store, start: str, found: Iterable[ServiceInstance]) -> Mapping[str, Coordinate]:
         """The coordinates of these nodes. Without gossip, only those that clients set."""
-        nodes = {name: store.nodes.get(fold(name)) for name in (start, *(instance.node.name for instance in found))}
-        known = {name: node.coordinate for name, node in nodes.items() if node is not None and node.coordinate is not None}
+        known: dict[str, Coordinate] = {}
+        async for name in in_slices(chain((start,), (instance.node.name for instance in found))):
+            if (node := store.nodes.get(fold(name))) is not None and node.coordinate is not None:
+                known[name] = node.coordinate
         try:
             return {**known, **await self._datacenters.node_coordinates()}
         except RostraError:
@@ -107,32 +135,41 @@ class QueryExecution:
         time of the request is not enough for another one."""
         clock = asyncio.get_running_loop().time
         end = clock() + (request.header.timeout_ms / 1000 or call_limit_s(HOLD_S)) - DATACENTER_S
-        forwarded = query_to_proto(replace(query, token="", service=replace(query.service, failover=QueryFailover())))
         for datacenter in await self._others(query.service.failover):
             if answer.instances or clock() > end:
                 return
-            answer.failovers += 1
-            there = queries_pb2.ExecuteQueryRequest(
-                header=request_header(datacenter, DATACENTER_S),
-                options=request.options,
-                limit=request.limit,
-                near=request.near,
-                client=request.client,
-                forwarded=forwarded,
-                without_check_outputs=request.without_check_outputs,
-            )
-            try:
-                found = await self._datacenters.ask_soon(_execute, there, datacenter, DATACENTER_S)
-            except RostraError:
-                continue
-            answer.datacenter, answer.sorted = found.datacenter, found.sorted
-            answer.instances.extend(found.instances)
+            with suppress(RostraError):
+                await self._ask(datacenter, query, request, answer)
+
+    async def _ask(
+        self, datacenter: str, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse
+    ) -> None:
+        """Adds the instances of another datacenter."""
+        answer.failovers += 1
+        there = queries_pb2.ExecuteQueryRequest(
+            header=request_header(datacenter, DATACENTER_S),
+            options=request.options,
+            limit=request.limit,
+            near=request.near,
+            client=request.client,
+            forwarded=query_to_proto(replace(query, token="", service=replace(query.service, failover=QueryFailover()))),
+            without_check_outputs=request.without_check_outputs,
+            paged=request.paged,
+            after=request.after,
+        )
+        found = await self._datacenters.ask_soon(_execute, there, datacenter, DATACENTER_S)
+        answer.datacenter, answer.sorted, answer.next = found.datacenter, found.sorted, found.next
+        answer.instances.extend(found.instances)
 
     async def _others(self, failover: QueryFailover) -> Sequence[str]:
         """The datacenters to ask, in order: the nearest, then those in the list. Unknown ones are left out."""
         known = {fold(each.name): each.name for each in await self._datacenters.list() if self._datacenters.is_remote(each.name)}
         wanted = (*list(known)[: failover.nearest_n], *map(fold, (*failover.datacenters, *failover.targets)))
         return [known[name] for name in dict.fromkeys(wanted) if name in known]
+
+
+def _is_found(query: PreparedQuery, caller: Caller, instance: ServiceInstance) -> bool:
+    return sees_service(caller, instance.node.name, instance.service.name) and selects(query.service, instance)
 
 
 def _execute(channel: aio.Channel) -> Any:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from rostra.catalog.store.store import Store, fold
@@ -40,8 +40,8 @@ def origin(store: Store, near: str, agent: str, client: str) -> str:
     return "" if node is None else node.name
 
 
-def sort_by_distance(instances: Sequence[ServiceInstance], start: str, coordinates: Mapping[str, Coordinate]) -> list[ServiceInstance]:
-    """The instances on the node ``start`` first, then the nearest ones. Those whose distance is unknown keep their order at the end."""
+def by_distance(start: str, coordinates: Mapping[str, Coordinate]) -> Callable[[ServiceInstance], float]:
+    """A key that sorts the instances on the node ``start`` first, then the nearest ones, and those whose distance is unknown last."""
     distance = distances_from(start, coordinates)
 
     def key(instance: ServiceInstance) -> float:
@@ -49,7 +49,7 @@ def sort_by_distance(instances: Sequence[ServiceInstance], start: str, coordinat
             return -1.0
         return math.inf if distance is None else distance(instance.node.name)
 
-    return sorted(instances, key=key)
+    return key
 
 
 def _has(meta: Mapping[str, str], wanted: Mapping[str, str]) -> bool:

@@ -25,7 +25,7 @@ from rostra.common.model.queries import PreparedQuery, RemoveQuery, SetQuery
 from rostra.common.model.query_rules import check_query_id
 from rostra.common.model.query_templates import fill_template
 from rostra.common.model.topics import QUERIES_TOPIC
-from rostra.common.rpc.pages import RAISED_BYTES, Page
+from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
 from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest, NotFound
 from rostra.v1 import queries_pb2, queries_pb2_grpc
@@ -80,8 +80,8 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         def listed(query: PreparedQuery) -> queries_pb2.PreparedQuery | None:
             return query_to_proto(_shown(query, caller)) if _is_listed(query, caller) else None
 
-        found = Entries(lambda: self._state.store, paged=request.paged, after=request.after).of_table(lambda store: store.queries)
-        page = Page(paged=request.paged, max_bytes=RAISED_BYTES)
+        page = NamedPage(request, "queries", max_bytes=RAISED_BYTES)
+        found = Entries(lambda: self._state.store, page).of_table(lambda store: store.queries)
         await page.fill(answer.queries, found, listed, await begin_request())
         answer.next = page.next
         return answer
@@ -93,7 +93,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         is_forwarded = request.HasField("forwarded")
         query = query_from_proto(request.forwarded) if is_forwarded else self._select(request.query)
         answer = await self._execution.run(query, request)
-        if not is_forwarded:
+        if not is_forwarded and not request.after:
             metrics.QUERIES_EXECUTED.labels(("elsewhere" if answer.failovers else "here") if answer.instances else "nowhere").inc()
         answer.meta.CopyFrom(self._reads.meta(ANSWER_INDEX, consistency))
         return answer

@@ -12,10 +12,8 @@ from rostra.catalog.core.transactions import Record, run
 from rostra.catalog.store.key_names import cut_names
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.sorted_records import end_of_prefix
-from rostra.catalog.store.store import fold
 from rostra.common.model.key_answers import FoundKey, KeyPrefix
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, OperationError, Transaction, TransactionResult
-from rostra.common.model.sessions import Session
 
 PART_KEYS: Final = 256
 PART_BYTES: Final = 256 * 1024
@@ -123,15 +121,6 @@ def _results(records: Iterable[Record]) -> Iterator[TransactionResult]:
             yield from (TransactionResult(tuple(part)) for part in _parts(cast("Iterator[KeyValue]", group), 0))
         else:
             yield from (TransactionResult((record,)) for record in group)
-
-
-def list_sessions(state: CatalogState, *, session_id: str = "", node: str = "") -> list[Session]:
-    """Sessions in order of ID: that one, those on a node, or all. IDs and names are compared without case."""
-    sessions = state.store.sessions
-    if session_id:
-        session = sessions.get(fold(session_id))
-        return [] if session is None or (node and fold(session.node) != fold(node)) else [session]
-    return sessions.on(fold(node)) if node else list(sessions)
 
 
 def _parts(records: Iterable[KeyValue | None], limit: int) -> Iterator[Sequence[KeyValue]]:

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from rostra.catalog.discovery.reads import Entries
 from rostra.catalog.serving.command_rights import check_command
 from rostra.catalog.serving.datacenters import in_any_datacenter
-from rostra.catalog.serving.key_reads import list_sessions
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
@@ -36,7 +35,7 @@ from rostra.common.role_clients.calls import OneServer
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.batches.calling import Batches
-from rostra.common.rpc.pages import RAISED_BYTES, Page
+from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest, NotReady, RostraError
@@ -106,17 +105,18 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             request.options, timeout_s(request.header), lambda: (SESSIONS_TOPIC,), lambda: self._state.topics.of(SESSIONS_TOPIC)
         )
         caller, node = await self._access.caller(), fold(request.node)
-        found: Iterable[tuple[str, Session]]
-        if request.id or (node and not request.paged and not request.after):
-            found = ((fold(session.id), session) for session in list_sessions(self._state, session_id=request.id, node=node))
+        page = NamedPage(request, f"sessions/{node}", max_bytes=RAISED_BYTES)
+        found: Iterable[tuple[str, Session | None]]
+        if key := fold(request.id):
+            found = [(key, self._state.store.sessions.get(key))]
         else:
-            found = Entries(lambda: self._state.store, paged=request.paged, after=request.after).of_table(lambda store: store.sessions)
+            found = Entries(lambda: self._state.store, page).sessions(node)
 
         def shown(session: Session) -> sessions_pb2.Session | None:
             is_listed = node in ("", fold(session.node)) and caller.allows(Resource.SESSION, Level.READ, session.node)
             return session_to_proto(session) if is_listed else None
 
-        answer, page = sessions_pb2.ListSessionsResponse(meta=meta), Page(paged=request.paged, max_bytes=RAISED_BYTES)
+        answer = sessions_pb2.ListSessionsResponse(meta=meta)
         await page.fill(answer.sessions, found, shown, await begin_request())
         answer.next = page.next
         return answer

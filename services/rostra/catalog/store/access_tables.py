@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from sortedcontainers import SortedList
+from sortedcontainers import SortedDict, SortedList
 
 from rostra.catalog.store.tables import Changing, Table
 from rostra.catalog.store.undo import Journal
@@ -90,7 +90,7 @@ class TokenTable(AccessTable[Token]):
         super().__init__(journal, lambda token: digest(token.secret_id))
         self._expirations: SortedList[tuple[int, str]] = SortedList()
         self.by_auth_method: Counter[str] = Counter()
-        self.members: dict[str, str] = {}
+        self.members: SortedDict[str, str] = SortedDict()
         self.member_changes = 0
         self.credentials_digest = 0
 

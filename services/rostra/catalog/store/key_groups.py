@@ -6,8 +6,9 @@ each ``SortedList``.
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
+from itertools import islice
 from typing import Final, Generic, TypeVar
 
 from sortedcontainers import SortedList
@@ -34,6 +35,13 @@ class KeyGroups(Generic[N]):
     def of(self, name: N) -> Sequence[Key]:
         """The keys of the group, in order. Copy them if the group may change while they are in use."""
         return self._groups.get(name, ())
+
+    def behind(self, name: N, key: Key, limit: int) -> Sequence[Key]:
+        """At most ``limit`` keys of the group behind ``key``, in order."""
+        keys = self._groups.get(name, ())
+        if isinstance(keys, tuple):
+            return keys[bisect_right(keys, key) :][:limit]
+        return list(islice(keys.irange(key, inclusive=(False, True)), limit))
 
     def move(self, key: Key, before: N | None, after: N | None) -> None:
         """Moves the key from one group to another. None stands for no group."""

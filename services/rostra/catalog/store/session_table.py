@@ -54,6 +54,10 @@ class SessionTable(Table[str, Session]):
         """The sessions on the node of that folded name, in order of ID."""
         return [session for key in sorted(self._bound.get((node, ""), ())) if (session := self.get(key)) is not None]
 
+    def count_on(self, node: str) -> int:
+        """The number of sessions on the node of that folded name."""
+        return len(self._bound.get((node, ""), ()))
+
     def lose(self, binding: Binding) -> None:
         """Notes that the check is critical, or that the check or node is gone."""
         bound = self._bound.get(binding)

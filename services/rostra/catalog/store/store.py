@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
+from itertools import islice
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -129,6 +130,11 @@ class Store:
         """Checks in that state in order of node and ID."""
         return self.checks.all_of(self._checks_in[status])
 
+    def checks_behind(self, status: HealthStatus, key: Key, limit: int) -> list[tuple[Key, Check]]:
+        """At most ``limit`` keys and checks in that state behind ``key``, in order."""
+        keys = list(islice(self._checks_in[status].irange(key, inclusive=(False, True)), limit))
+        return list(zip(keys, self.checks.all_of(keys), strict=True))
+
     def count_checks_in(self, status: HealthStatus) -> int:
         """The number of checks in that state."""
         return len(self._checks_in[status])
@@ -144,6 +150,10 @@ class Store:
     def instance_keys(self, service: str) -> list[Key]:
         """The keys of the instances of the service of that folded name, in order."""
         return list(self._instances.of(service))
+
+    def instances_behind(self, service: str, key: Key, limit: int) -> list[tuple[Key, ServiceInstance]]:
+        """At most ``limit`` keys and instances of the service of that folded name behind ``key``, in order."""
+        return [(each, found) for each in self._instances.behind(service, key, limit) if (found := self.instance(each)) is not None]
 
     def services_named(self, name: str) -> Iterator[tuple[Key, Service, list[Check]]]:
         """The instances of the service of that folded name with their keys and own checks, in order. The store may change meanwhile."""

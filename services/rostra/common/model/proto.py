@@ -7,7 +7,7 @@ protobuf copies a part that is made on its own. The names and the status are alw
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from itertools import compress
 from typing import Any, Final
 
@@ -395,14 +395,6 @@ def coordinate_update_from_proto(message: catalog_pb2.CoordinateUpdate) -> Coord
     if not message.HasField("coordinate"):
         raise BadRequest("update.coordinate is required", field="update.coordinate")
     return CoordinateUpdate(message.node, coordinate_from_proto(message.coordinate))
-
-
-def coordinates_to_proto(coordinates: Mapping[str, Coordinate]) -> list[gossip_pb2.MemberCoordinate]:
-    """Converts coordinates by node name to a list in order of name."""
-    return [
-        gossip_pb2.MemberCoordinate(name=name, coordinate=coordinate_to_proto(coordinate))
-        for name, coordinate in sorted(coordinates.items())
-    ]
 
 
 def coordinates_from_proto(messages: Iterable[gossip_pb2.MemberCoordinate]) -> dict[str, Coordinate]:

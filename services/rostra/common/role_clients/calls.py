@@ -123,7 +123,8 @@ class ServerClient:
         self, method: str, request: Any, repeat: Repeat = Repeat.FREELY, *, timeout_s: float = 0.0, wait_s: float = 0.0
     ) -> AsyncIterator[Any]:
         """``_call`` for a list: yields its pages. Only the first one blocks. A server of version 0.4 answers with the whole list, also
-        if it takes over at a later page: the caller must expect an entry twice."""
+        if it takes over at a later page: the caller must expect an entry twice. The first page gets the lowest index of all, so a
+        query that blocks with it misses no change if a later page came from a server that lags."""
         request.paged = True
 
         def ask(after: str) -> Awaitable[Any]:
@@ -132,7 +133,12 @@ class ServerClient:
                 request.options.wait_index = 0
             return self._call(method, request, repeat, timeout_s=timeout_s, wait_s=0.0 if after else wait_s)
 
+        first: Any = None
         async for page in all_pages(ask):
+            if first is None:
+                first = page
+            elif hasattr(page, "meta"):
+                first.meta.index = min(first.meta.index, page.meta.index)
             yield page
 
     async def _stream(self, method: str, request: Any, *, is_often_short: bool = False) -> tuple[Any, AsyncGenerator[Any, None]]:

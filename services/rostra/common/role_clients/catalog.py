@@ -23,8 +23,8 @@ from rostra.common.model.proto import (
     autopilot_change_to_proto,
     autopilot_state_from_proto,
     consistency_from_proto,
+    coordinate_from_proto,
     coordinate_update_to_proto,
-    coordinates_from_proto,
     deregistration_to_proto,
     event_to_proto,
     registration_to_proto,
@@ -32,6 +32,7 @@ from rostra.common.model.proto import (
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.calls import Repeat, ServerClient
 from rostra.common.role_clients.gossip import KEYS_TIMEOUT_S, KeyAction, KeyChange
+from rostra.common.rpc.time_slices import in_slices
 from rostra.v1 import catalog_pb2, common_pb2, consensus_pb2, gossip_pb2, raft_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
@@ -109,7 +110,7 @@ class CatalogClient(ServerClient):
         request = catalog_pb2.ListNodeCoordinatesRequest(told_only=told_only)
         found: dict[str, Coordinate] = {}
         async for page in self._pages("ListNodeCoordinates", request, Repeat.AT_EACH_SERVER, timeout_s=timeout_s):
-            found |= coordinates_from_proto(page.coordinates)
+            found |= {each.name: coordinate_from_proto(each.coordinate) async for each in in_slices(page.coordinates)}
         return found
 
     async def get_autopilot(self, timeout_s: float = 0.0) -> AutopilotState:

@@ -14,6 +14,7 @@ from rostra.common.model.queries import PreparedQuery
 from rostra.common.role_clients.calls import Repeat, ServerClient
 from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, blocking_s, options_to_proto, result_from
 from rostra.common.rpc.hold_time import call_limit_s
+from rostra.common.rpc.time_slices import in_slices
 from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
@@ -76,6 +77,7 @@ class QueryClient(ServerClient):
         limit: int = 0,
         near: str = "",
         asker: Asker = Asker(),  # noqa: B008 (frozen)
+        without_outputs: bool = False,
         timeout_s: float = 0.0,
     ) -> Result[Found]:
         """Executes the query with that ID or name. ``limit``: most instances; 0: all. ``near`` replaces that of the query.
@@ -87,10 +89,11 @@ class QueryClient(ServerClient):
             near=near,
             agent=asker.agent,
             client=asker.address,
+            without_check_outputs=without_outputs,
         )
         # The server asks other datacenters only within the time in the header, so a short hold time must not be that time.
         answer = await self._call("ExecuteQuery", request, timeout_s=timeout_s or call_limit_s(self._servers.hold_s))
-        instances = [instance_from_proto(instance) for instance in answer.instances]
+        instances = [instance_from_proto(instance) async for instance in in_slices(answer.instances)]
         found = Found(answer.service, instances, answer.dns_ttl, answer.datacenter, answer.failovers, answer.sorted)
         return result_from(found, answer.meta)
 

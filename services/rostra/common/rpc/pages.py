@@ -1,14 +1,14 @@
 """Lists that may be larger than a message: both sides of the fields ``paged``, ``after`` and ``next`` (docs/design/doors.md#long-lists).
 
-The size of a page is limited in bytes, since entries have very different sizes. The server keeps nothing between two pages: ``next`` is the
-key of the last entry. So any server can continue, and each page has the entries of the time when it was made.
+The size of a page is limited in bytes, since entries have very different sizes. The server keeps nothing between two pages: ``next`` has
+the key of the last entry. So any server can continue, and each page has the entries of the time when it was made.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, MutableSequence, Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 import msgspec
 from google.protobuf.message import Message
@@ -42,7 +42,8 @@ class Page:
 
     def __init__(self, *, paged: bool, max_bytes: int = CLIENT_BYTES, advice: str = ASK_FOR_PAGES) -> None:
         self._paged = paged
-        self._max_bytes = max_bytes
+        self.page_bytes = PAGE_BYTES
+        self._max_bytes = RAISED_BYTES if paged else max_bytes
         self._advice = advice
         self._size = 0
         self._last: PageKey | None = None
@@ -56,13 +57,13 @@ class Page:
     def add(self, field: MutableSequence[M], key: PageKey, message: M) -> bool:
         """Appends the entry to ``field``. Returns False if it belongs to the next page."""
         self.count(message)
-        if self._paged and self._last is not None and self._size > PAGE_BYTES:
-            self.next = self._last if isinstance(self._last, str) else msgspec.json.encode(self._last).decode()
+        if self._paged and self._last is not None and self._size > self.page_bytes:
+            self.next = self._place(self._last)
             return False
         if self._size > self._max_bytes - OTHER_FIELDS_BYTES:
             size = f"takes more than {self._max_bytes >> 20} MiB"
             if self._paged or self._last is None:
-                raise Unsupported(f'one entry {size}: set "without_check_outputs" if it has checks, or use the HTTP API')
+                raise Unsupported(f'one entry {size}: set "without_check_outputs" if it has checks, or leave it out with a filter')
             raise Unsupported(f"the answer {size}: {self._advice}")
         field.append(message)
         self._last = key
@@ -83,6 +84,43 @@ class Page:
             message = None if record is None else convert(record)
             if message is not None and not self.add(field, key, message):
                 return
+
+    def _place(self, key: PageKey) -> str:
+        """The key itself: in the lists that had pages in version 0.4, callers pass a name or an ID."""
+        assert isinstance(key, str)
+        return key
+
+
+class PagedRequest(Protocol):
+    @property
+    def paged(self) -> bool: ...
+
+    @property
+    def after(self) -> str: ...
+
+
+class NamedPage(Page):
+    """The page that a request asks for, of the list ``name`` whose keys have ``parts`` parts. ``next`` has that name. Any other ``after``
+    raises ``BadRequest``, because a list that begins at a wrong place would look complete."""
+
+    def __init__(self, request: PagedRequest, name: str, *, parts: int = 1, max_bytes: int = CLIENT_BYTES) -> None:
+        super().__init__(paged=request.paged, max_bytes=max_bytes)
+        if request.after and not request.paged:
+            raise BadRequest('after needs "paged"', field="after")
+        self._name = name
+        self.is_whole = not request.paged
+        self.after = self._key_in(request.after, parts) if request.after else ("",) * parts
+        """The key behind which the page begins. That of the first page sorts before all others."""
+
+    def _key_in(self, after: str, parts: int) -> tuple[str, ...]:
+        with suppress(msgspec.DecodeError):
+            name, key = msgspec.json.decode(after, type=tuple[str, tuple[str, ...]])
+            if name == self._name and len(key) == parts:
+                return key
+        raise BadRequest('after must be "next" of a page of the same list', field="after")
+
+    def _place(self, key: PageKey) -> str:
+        return msgspec.json.encode((self._name, (key,) if isinstance(key, str) else key)).decode()
 
 
 def first_page(field: MutableSequence[M], messages: Iterable[M], key: Callable[[M], str], *, paged: bool) -> str:
@@ -105,15 +143,6 @@ def entries_behind(behind: Callable[[K], Sequence[tuple[K, R]]], after: K) -> It
     while chunk := behind(after):
         yield from chunk
         after = chunk[-1][0]
-
-
-def parts_of(after: str, count: int) -> tuple[str, ...]:
-    """The key in ``after``, for a list whose keys have ``count`` parts. That of the first page sorts before all others."""
-    with suppress(msgspec.DecodeError):
-        parts = msgspec.json.decode(after, type=tuple[str, ...]) if after else ("",) * count
-        if len(parts) == count:
-            return parts
-    raise BadRequest('after must be "next" of the page before', field="after")
 
 
 async def all_pages(ask: Callable[[str], Awaitable[Any]], last: Callable[[Any], str] | None = None) -> AsyncIterator[Any]:

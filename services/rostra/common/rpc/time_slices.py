@@ -14,13 +14,13 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextvars import Context, copy_context
 from functools import lru_cache
 from heapq import heappop, heappush
 from itertools import count
 from time import perf_counter, thread_time
-from typing import Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 T = TypeVar("T")
 
@@ -76,6 +76,14 @@ async def in_slices(items: Iterable[T], time_slice: TimeSlice | None = None) -> 
         yield item
         if number % CHECK_EVERY == 0 and time_slice.is_over():
             await time_slice.next()
+
+
+async def sorted_in_slices(items: Iterable[T], key: Callable[[T], Any], time_slice: TimeSlice | None = None) -> Iterator[T]:
+    """``sorted`` without a long step. Half of the work is done while the result is read, so read it in slices too."""
+    heap: list[tuple[Any, int, T]] = []
+    async for item in in_slices(items, time_slice):
+        heappush(heap, (key(item), len(heap), item))
+    return (heappop(heap)[2] for _ in range(len(heap)))
 
 
 class TurnLimit:

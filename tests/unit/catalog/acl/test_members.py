@@ -247,6 +247,7 @@ async def test_a_client_ends_when_it_has_not_reported_for_its_lifetime_in_the_ti
         world.consensus.commit(encode_date(time.time_ns()), kind=raft_pb2.ENTRY_KIND_NO_OP)
         await asyncio.sleep(SOON_S)
         await log_runs_on(world, 29 * DAY_NS)
+        monkeypatch.setattr("rostra.common.rpc.pages.PAGE_BYTES", 1)
         assert len(await world.access.admitted_nodes()) == 5
 
         reports = token_of(world, "reports")

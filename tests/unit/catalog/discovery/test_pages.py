@@ -8,13 +8,15 @@ import grpc
 import pytest
 from google.protobuf import message_factory
 from grpc import aio
+from sortedcontainers import SortedList
 
-from rostra.catalog.discovery import reads
+from rostra.catalog.discovery import lists
 from rostra.catalog.serving.datacenters import DatacenterRouter
 from rostra.catalog.store import topic_walks
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.sessions import CreateSession, Session
+from rostra.common.role_clients.calls import ServerClient
 from rostra.common.rpc import pages, time_slices
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.forward import SERVICES
@@ -124,7 +126,9 @@ async def whole_list(call):
 
 
 @pytest.mark.usefixtures("one_entry_a_page")
-async def test_the_pages_are_the_whole_list_and_tell_nothing_of_hidden_entries(world):
+@pytest.mark.parametrize("at_once", [1, 1000])
+async def test_the_pages_are_the_whole_list_and_tell_nothing_of_hidden_entries(world, monkeypatch, at_once):
+    monkeypatch.setattr(topic_walks, "AT_ONCE", at_once)
     limited = await token(world, RULES)
     for secret in (MANAGEMENT, limited):
         for name, fields in LISTS:
@@ -160,20 +164,76 @@ async def test_the_clients_of_the_gateway_read_all_pages(world):
         assert len((await world.queries.list()).value) == len(NAMES) + 1
 
 
-async def test_a_whole_list_of_many_instances_is_that_of_one_moment(world, monkeypatch):
-    store = world.role.driver.state.store
-    monkeypatch.setattr(topic_walks, "AT_ONCE", 1)
-    before, captured = store.instances("web"), reads.Entries(lambda: store).instances("web")
+@pytest.mark.usefixtures("one_entry_a_page")
+async def test_the_clients_of_the_gateway_take_the_lowest_index_and_each_entry_once(world, monkeypatch):
+    call = ServerClient._call
+
+    async def lagging_and_older(self, method, request, *more, **options):
+        if not request.after:
+            return await call(self, method, request, *more, **options)
+        answer = await ask(world, method)
+        answer.meta.index = 2
+        return answer
+
+    with acting_for(MANAGEMENT):
+        inventory, queries = await world.client.list_inventory(), await world.queries.list()
+        monkeypatch.setattr(ServerClient, "_call", lagging_and_older)
+        found = await world.client.list_inventory()
+        assert (found.index, found.value.services) == (2, inventory.value.services)
+        found = await world.queries.list()
+        assert (found.index, found.value) == (2, queries.value)
+
+
+@pytest.mark.parametrize("at_once", [1, 1000])
+async def test_a_whole_list_is_that_of_one_moment(world, monkeypatch, at_once):
+    asked = [(name, fields) for name, fields in LISTS if name not in ("ListInventory", "ListSessions", "ListQueries")]
+    before = [entries(await ask(world, name, **fields)) for name, fields in asked]
+    monkeypatch.setattr(topic_walks, "AT_ONCE", at_once)
+    all_wait, is_removed = asyncio.Barrier(len(asked) + 1), asyncio.Event()
+
+    async def begin_later():
+        await all_wait.wait()
+        await is_removed.wait()
+
+    monkeypatch.setattr(lists, "begin_request", begin_later)
+    answers = asyncio.gather(*(ask(world, name, **fields) for name, fields in asked))
+    await all_wait.wait()
     for name in NAMES:
         await world.role.writes.write(Deregistration(name))
-    assert [instance for _, instance in captured] == before != []
+    is_removed.set()
+    assert list(map(entries, await answers)) == before
 
 
-@pytest.mark.parametrize("after", ["a", "[]", '["a", 1]', '["a", "b", "c"]'])
-async def test_a_wrong_place_is_refused_by_name(world, after):
-    with pytest.raises(aio.AioRpcError, match='after must be "next"') as refused:
-        await ask(world, "ListServiceInstances", service="web", paged=True, after=after)
-    assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+@pytest.mark.usefixtures("one_entry_a_page")
+async def test_a_wrong_place_is_refused_by_name(world):
+    of_another = (await ask(world, "ListServiceInstances", service="hidden", paged=True)).next
+    for name, fields in LISTS:
+        own = (await ask(world, name, paged=True, **fields)).next
+        for after in ("a", "[]", "[" * 3000, own[:-3], own[:-2] + ',""]]', own[:-3] + '\\ud800"]]', of_another):
+            with pytest.raises(aio.AioRpcError, match='after must be "next"') as refused:
+                await ask(world, name, paged=True, after=after, **fields)
+            assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+        with pytest.raises(aio.AioRpcError, match='after needs "paged"'):
+            await ask(world, name, after=own, **fields)
+
+
+@pytest.mark.usefixtures("one_entry_a_page")
+async def test_each_page_needs_the_rights_of_its_own_token(world):
+    blind, deleted = await token(world, ""), await token(world, RULES)
+    places = [(await ask(world, name, deleted, paged=True, **fields)).next for name, fields in LISTS]
+    await delete_token(world, deleted)
+    for (name, fields), after in zip(LISTS, places, strict=True):
+        page = await ask(world, name, blind, paged=True, after=after, **fields)
+        assert (entries(page), page.next) == ([], ""), name
+        with pytest.raises(aio.AioRpcError, match="PERMISSION_DENIED"):
+            await ask(world, name, deleted, paged=True, after=after, **fields)
+
+
+@pytest.mark.usefixtures("one_entry_a_page")
+async def test_the_pages_of_a_query_have_the_instances_that_its_caller_may_see(world):
+    limited, query = await token(world, RULES), {"service": {"service": "web", "ignore_check_ids": ["own", "critical-one"]}}
+    found = await pages_of(world, "ExecuteQuery", limited, forwarded=query)
+    assert [each.node.name for each in entries(*found)] == [name for name in NAMES if "hidden" not in name]
 
 
 async def test_outputs_are_left_out_after_the_filter_has_seen_them(world):
@@ -189,8 +249,8 @@ async def test_outputs_are_left_out_after_the_filter_has_seen_them(world):
 
 
 def test_an_entry_that_no_page_holds_names_the_way_out():
-    with pytest.raises(Unsupported, match=r"one entry takes more than 4 MiB: .*without_check_outputs"):
-        pages.Page(paged=True).add([], "key", catalog_pb2.Check(output="x" * pages.CLIENT_BYTES))
+    with pytest.raises(Unsupported, match=r"one entry takes more than 12 MiB: .*without_check_outputs"):
+        pages.Page(paged=True).add([], "key", catalog_pb2.Check(output="x" * pages.RAISED_BYTES))
 
 
 @pytest.mark.usefixtures("one_entry_a_page")
@@ -225,27 +285,33 @@ async def test_a_watch_without_outputs_is_silent_if_only_an_output_changes(world
 
 
 @pytest.mark.usefixtures("one_entry_a_page")
-async def test_the_work_for_a_page_does_not_grow_with_the_list(world):
+async def test_the_work_for_a_page_does_not_grow_with_the_list(world, monkeypatch):
     big = [
         ("ListNodes", {}),
         ("ListServiceInstances", {"service": "big"}),
         ("ListChecks", {"service": "big"}),
         ("ListChecks", {"state": "HEALTH_STATUS_CRITICAL"}),
+        ("ListChecks", {"state": "HEALTH_STATUS_PASSING"}),
+        ("ExecuteQuery", {"forwarded": {"service": {"service": "big", "ignore_check_ids": ["c"]}}}),
     ]
+    each_key = SortedList.__iter__
+    monkeypatch.setattr(SortedList, "__iter__", lambda keys: (key for key in each_key(keys)))  # so that a copy counts too
+    monkeypatch.setattr(time_slices, "SLICE_S", 1000.0)
+
+    async def lines(name, fields, after):
+        with counted_lines() as count:
+            await ask(world, name, paged=True, after=after, **fields)
+        return count()
 
     async def work():
-        lines = []
-        for name, fields in big:
-            after = (await pages_of(world, name, **fields))[-3].next
-            with counted_lines() as count:
-                await ask(world, name, paged=True, after=after, **fields)
-            lines.append(count())
-        return lines
+        """Of the most expensive page of each list. A timer of the catalog may run during one of the two tries."""
+        return [max([min([await lines(*each, after) for _ in "12"]) for after in afters]) for each, afters in zip(big, places, strict=True)]
 
-    await offer_many(world, range(10))
+    await offer_many(world, range(70))  # more than a chunk, and than a small group of keys
+    places = [[page.next for page in await pages_of(world, name, **fields)][:24:2] for name, fields in big]
     few = await work()
-    await offer_many(world, range(10, 300))
-    assert all(after < before + 290 for before, after in zip(few, await work(), strict=True))
+    await offer_many(world, range(70, 1070))
+    assert [each for each, before, after in zip(big, few, await work(), strict=True) if after > before + 700] == []
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rostra.catalog.queries.results import origin, selects, sort_by_distance
+from rostra.catalog.queries.results import by_distance, origin, selects
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.queries import ServiceQuery
@@ -58,5 +58,5 @@ def test_distances_count_from_a_node_the_agent_or_the_clients_node():
 def test_the_node_itself_is_first_and_unknown_distances_keep_their_order():
     found = [instance(node=name) for name in ("x", "far", "near", "y", "me")]
     places = {name: Coordinate(vector=(place, *[0.0] * 7), height=0.0) for name, place in {"me": 0, "near": 0.1, "far": 0.2}.items()}
-    assert [each.node.name for each in sort_by_distance(found, "me", places)] == ["me", "near", "far", "x", "y"]
-    assert [each.node.name for each in sort_by_distance(found, "me", {})] == ["me", "x", "far", "near", "y"]
+    assert [each.node.name for each in sorted(found, key=by_distance("me", places))] == ["me", "near", "far", "x", "y"]
+    assert [each.node.name for each in sorted(found, key=by_distance("me", {}))] == ["me", "x", "far", "near", "y"]

@@ -13,6 +13,7 @@ from rostra.common.model.proto_queries import query_from_proto
 from rostra.common.model.queries import PreparedQuery, QueryFailover, QueryTemplate, ServiceQuery
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.catalog import ReadOptions
+from rostra.common.rpc import pages
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Timeout
 from rostra.v1 import queries_pb2
@@ -191,3 +192,29 @@ async def test_others_are_not_asked_if_an_instance_is_healthy_here_or_if_time_is
     assert (answer.datacenter, answer.failovers) == ("dc1", 0)
     await execution(book(), elsewhere).run(query, queries_pb2.ExecuteQueryRequest(header={"timeout_ms": 500}))
     assert elsewhere.asked == []
+
+
+async def test_all_pages_are_from_the_datacenter_of_the_first(monkeypatch):
+    monkeypatch.setattr(pages, "PAGE_BYTES", 1)
+
+    async def page(here, there, after="", failover=QueryFailover(9), **fields):  # noqa: B008 (frozen)
+        query = PreparedQuery(ID_1, "q", service=ServiceQuery("web", failover))
+        request = queries_pb2.ExecuteQueryRequest(paged=True, after=after, **fields)
+        answer = await execution(here, Elsewhere(dc2=there, dc3=book("z"))).run(query, request)
+        assert answer.failovers == (answer.datacenter == "dc2")
+        return [each.node.name for each in answer.instances], answer.next
+
+    names, after = await page(book("a", "b"), book("x"))
+    assert names == ["a"]
+    assert await page(book("a", "b"), book("x"), after) == (["b"], "")
+    assert await page(book("a"), book("x"), after) == ([], "")
+
+    names, after = await page(book(), book("x", "y"))
+    assert names == ["x"]
+    assert await page(book("zz"), book("x", "y"), after) == (["y"], "")
+    with pytest.raises(Timeout):
+        await page(book(), DOWN, after)
+    with pytest.raises(BadRequest, match="a datacenter that the query does not use"):
+        await page(book(), book("x", "y"), after, QueryFailover(0, ("dc3",)))
+    with pytest.raises(BadRequest, match='"paged" cannot be set with "limit"'):
+        await page(book(), book(), limit=1)

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from rostra.catalog.driver.publications import Publications
-from rostra.catalog.serving.key_reads import get_keys, list_keys, list_sessions, prefix_index
+from rostra.catalog.serving.key_reads import get_keys, list_keys, prefix_index
 from rostra.catalog.store.deletions import Deletions
 from rostra.common.model.sessions import DestroySession
 from rostra.common.model.topics import SESSIONS_TOPIC, TopicKind, key_topic, keys_topic
@@ -114,10 +114,8 @@ def test_sessions_by_id_and_by_node() -> None:
     book.register("b")
     book.ok(session(ID_2, "a"))
     book.ok(session(ID_1, "b"))
-    assert [each.id for each in list_sessions(book.state)] == [ID_1, ID_2]
-    assert [each.id for each in list_sessions(book.state, node="A")] == [ID_2]
-    assert [each.node for each in list_sessions(book.state, session_id=ID_2.upper())] == ["a"]
-    assert list_sessions(book.state, session_id=ID_2, node="b") == []
+    assert [each.id for each in book.state.store.sessions] == [ID_1, ID_2]
+    assert [each.id for each in book.state.store.sessions.on("a")] == [ID_2]
     assert book.state.topics.of(SESSIONS_TOPIC) == 4
     book.ok(DestroySession(ID_1))
     assert Book(load(save(book.state))).state.topics.of(SESSIONS_TOPIC) == 5

@@ -48,6 +48,7 @@ async def test_a_session_is_created_found_and_destroyed(ready: World) -> None:
     assert meta.index == index
     assert (await ready.sessions.list(node="A"))[0] == [found]
     assert (await ready.sessions.list(node="b"))[0] == []
+    assert (await ready.sessions.list(session_id=made, node="b"))[0] == []
     await ready.sessions.destroy(made)
     await ready.sessions.destroy(made)
     assert await ids(ready) == []

@@ -25,7 +25,6 @@ OTHER_WAYS = {
     "KeyValueService.GetKeys": "at most 2 MiB; the caller asks again for the keys without a result",
     "KeyValueService.Transact": "at most 2 MiB; StreamTransaction has parts",
     "KeyValueService.ListHistoryPrefixes": "at most 256 prefixes of 1 KiB",
-    "QueryService.ExecuteQuery": "the caller's limit; a random order cannot be continued",
     "EventService.WatchEvents": "the last 256 events, each of which has fitted into a packet of gossip",
     "CatalogService.ListDatacenters": SERVERS,
     "CatalogService.GetAutopilot": SERVERS,
