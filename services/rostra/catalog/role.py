@@ -441,6 +441,7 @@ class CatalogRole:
 
     async def _say_alive(self) -> None:
         while True:
+            await self.stream_servicer.has_waiting.wait()
             await next_beat(ASKED_CONTACT_S)
             self.stream_servicer.tell_waiting()
 

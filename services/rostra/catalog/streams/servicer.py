@@ -90,6 +90,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._key_turns = TurnLimit(1)
         self._datacenter_list = catalog_stream_pb2.DatacenterList()
         self.reports = Reports()
+        self.has_waiting = asyncio.Event()
+        """Set while ``tell_waiting`` may have something to do."""
         self.newcomers = Newcomers()
 
     @property
@@ -106,8 +108,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     def tell_waiting(self) -> None:
         """``tell_contact`` for streams with a pending barrier only. So their clients know that this server is alive."""
+        self.has_waiting.clear()
         for watch in self._watches:
             if watch.barriers:
+                self.has_waiting.set()
                 watch.listener.report(self._contact())
                 self._wakes.hurry(watch.changed.set)
 
@@ -409,6 +413,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.session.answer_barrier(request.barrier, 0, Busy(f"{MAX_BARRIERS} barriers are pending on this stream"))
             return
         watch.barriers += 1
+        self.has_waiting.set()
         stream_tasks.start(self._reach(watch, request, consistency, read_index), "catalog: barrier")
 
     async def _reach(self, watch: Watcher, request: catalog_stream_pb2.Barrier, consistency: Consistency, read_index: int) -> None:
