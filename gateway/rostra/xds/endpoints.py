@@ -46,7 +46,7 @@ class Instance(Struct, frozen=True):
 
 
 class Assignment(Struct, frozen=True):
-    """The answer for a name. ``unusable`` are the instances that were left out because of their address, each with the reason."""
+    """The answer for a name. ``unusable`` are the instances that were left out although they serve, each with the reason."""
 
     resource: envoy.ClusterLoadAssignment
     unusable: Sequence[tuple[Instance, str]]
@@ -75,6 +75,8 @@ def assign(name: str, instances: Sequence[Instance], tag: str, zone: str) -> Ass
         elif len(taken) < MAX_ENDPOINTS:
             taken.add(instance.address)
             places.setdefault((instance.zone, instance.weight), []).append(instance)
+        else:
+            unusable.append((instance, f"the service has more than {MAX_ENDPOINTS} endpoints"))
     is_near_enough = bool(zone) and _suffices(zone, matching, places)
     localities = [_locality(place, places[place], int(is_near_enough and place[0] != zone)) for place in sorted(places)]
     return Assignment(envoy.ClusterLoadAssignment(cluster_name=name, endpoints=localities), unusable)

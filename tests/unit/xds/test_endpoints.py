@@ -134,3 +134,10 @@ def test_whatever_is_registered_no_client_refuses_the_list(entries: Sequence[Ent
     assert priorities == set(range(len(priorities)))
     for priority in priorities:
         assert sum(place.load_balancing_weight.value for place in found if place.priority == priority) < 2**32
+
+
+def test_instances_above_the_limit_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.xds.endpoints.MAX_ENDPOINTS", 2)
+    found = assign("web", [any_instance(entry(f"10.0.0.{number}")) for number in range(3)], "", "")
+    assert len(hosts(found.resource)) == 2
+    assert [reason for _, reason in found.unusable] == ["the service has more than 2 endpoints"]
