@@ -39,6 +39,7 @@ def grpc_lists(size: Size) -> list[GrpcList]:
         paged("ListServiceInstances", "instances", size.wide, service=WIDE),
         GrpcList("WatchServiceInstances", _watched_instances, size.wide),
         GrpcList("ListKeyValues", _keys, size.keys),
+        GrpcList("WatchKeys", _watched_keys, size.keys),
     ]
 
 
@@ -65,3 +66,11 @@ async def _watched_instances(channel: grpc.aio.Channel) -> AsyncIterator[int]:
 async def _keys(channel: grpc.aio.Channel) -> AsyncIterator[int]:
     async for part in keys_pb2_grpc.KeyValueServiceStub(channel).ListKeyValues(keys_pb2.ListKeyValuesRequest()):
         yield len(part.records)
+
+
+async def _watched_keys(channel: grpc.aio.Channel) -> AsyncIterator[int]:
+    """Reads the first list of the watch."""
+    async for part in keys_pb2_grpc.KeyValueServiceStub(channel).WatchKeys(keys_pb2.WatchKeysRequest(with_prefix=True)):
+        yield len(part.changed)
+        if not part.more:
+            return

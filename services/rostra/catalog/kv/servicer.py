@@ -31,7 +31,7 @@ from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_keys import fill_key_value, key_value_to_proto, transaction_from_proto, transaction_result_to_proto
 from rostra.common.model.topics import key_topic, keys_topic
 from rostra.common.rpc.handlers import count_refusal
-from rostra.common.rpc.time_slices import begin_request
+from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.common.tracing.steps import for_each
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.v1 import catalog_stream_pb2, common_pb2, keys_pb2, keys_pb2_grpc
@@ -265,11 +265,14 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                     if deltas is None:
                         snapshot = publisher.snapshot()
                         cursor, unsent = snapshot.index, True
+                        time_slice = TimeSlice()
                         while unsent:
                             await self._watcher(request)  # a slow client may take minutes
                             part = snapshot.next_part()
                             yield _changes(part.entries, caller, scope, cursor, present=True, more=part.more)
                             unsent = part.more
+                            if unsent and time_slice.is_over():
+                                await time_slice.next()
                         continue
                     for delta in deltas:
                         cursor = delta.index

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -10,7 +11,10 @@ import grpc
 import pytest
 from grpc import aio
 
+from rostra.catalog.driver import publisher
 from rostra.common.model.catalog import Check, Deregistration, Node, Registration, Service
+from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction
+from rostra.common.rpc import time_slices
 from rostra.common.rpc.caller import acting_for
 from rostra.v1.catalog_pb2 import WatchServiceInstancesRequest
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
@@ -106,3 +110,26 @@ async def test_watches_outlast_an_election_and_end_without_a_leader(world: World
     world.consensus.do(Deregistration("n1"))
     assert await nodes(stale) == ["n2"]
     stale.cancel()
+
+
+async def test_the_first_list_of_many_keys_takes_turns(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The channel has room for all parts, so it does not make the sender wait."""
+    parts = 40
+    for number in range(parts):
+        await world.role.writes.write(Transaction((KeyOperation(KeyVerb.SET, b"many/%d" % number),)))
+    monkeypatch.setattr(publisher, "MAX_PART_ENTRIES", 1)
+    monkeypatch.setattr(time_slices, "SLICE_S", 0.0)
+    with acting_for(MANAGEMENT):
+        call = KeyValueServiceStub(world.channel).WatchKeys(WatchKeysRequest(key=b"many/", with_prefix=True))
+
+    async def read_all() -> None:
+        for number in range(1, parts + 1):
+            assert (await call.read()).more == (number < parts)
+
+    reading, turns = asyncio.create_task(read_all()), 0
+    while not reading.done():
+        turns += 1
+        await asyncio.sleep(0)
+    await reading
+    call.cancel()
+    assert turns >= parts
