@@ -282,6 +282,7 @@ class RestorePart(_message.Message):
     NEEDS_LEVEL_4_FIELD_NUMBER: _builtins.int
     TERMS_FIELD_NUMBER: _builtins.int
     ANCESTORS_FIELD_NUMBER: _builtins.int
+    HAS_KEY_BATCHES_FIELD_NUMBER: _builtins.int
     restore_id: _builtins.bytes
     """ID of the restore, 16 random bytes."""
     number: _builtins.int
@@ -300,6 +301,8 @@ class RestorePart(_message.Message):
     """For how long the keys in LockDelay frames cannot be locked, from this entry on. 0: such frames are refused. Needs level 3."""
     needs_level_4: _builtins.bool
     """Whether the parts have a field that needs level 4."""
+    has_key_batches: _builtins.bool
+    """Whether the part may have KeyBatch frames. Without it, they are refused. Needs level 5."""
     @_builtins.property
     def terms(self) -> Global___RestoreTerms:
         """Set in a cluster that admits its nodes: the restore then keeps who belongs to it. That of the last part counts. Needs level 4."""
@@ -322,10 +325,11 @@ class RestorePart(_message.Message):
         needs_level_4: _builtins.bool = ...,
         terms: Global___RestoreTerms | None = ...,
         ancestors: _abc.Iterable[_builtins.str] | None = ...,
+        has_key_batches: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "frames", b"frames", "has_coordinates", b"has_coordinates", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "number", b"number", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "frames", b"frames", "has_coordinates", b"has_coordinates", "has_key_batches", b"has_key_batches", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "number", b"number", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -823,6 +827,7 @@ class StateFrame(_message.Message):
     SECRETS_FIELD_NUMBER: _builtins.int
     HISTORY_PREFIX_FIELD_NUMBER: _builtins.int
     PAST_CHANGE_FIELD_NUMBER: _builtins.int
+    KEY_BATCH_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def preamble(self) -> Global___StatePreamble:
         """The first frame."""
@@ -915,6 +920,10 @@ class StateFrame(_message.Message):
     def past_change(self) -> Global___PastChange:
         """A change of a key with a history."""
 
+    @_builtins.property
+    def key_batch(self) -> Global___KeyBatch:
+        """Many keys. Only in a RestorePart with has_key_batches, never in a snapshot or a backup."""
+
     def __init__(
         self,
         *,
@@ -941,16 +950,77 @@ class StateFrame(_message.Message):
         secrets: Global___AccessSecrets | None = ...,
         history_prefix: Global___PrefixRecord | None = ...,
         past_change: Global___PastChange | None = ...,
+        key_batch: Global___KeyBatch | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "history_prefix", b"history_prefix", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "past_change", b"past_change", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "history_prefix", b"history_prefix", "key", b"key", "key_batch", b"key_batch", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "past_change", b"past_change", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "history_prefix", b"history_prefix", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "past_change", b"past_change", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "history_prefix", b"history_prefix", "key", b"key", "key_batch", b"key_batch", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "past_change", b"past_change", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["preamble", "node", "service", "check", "topic_index", "result", "trailer", "autopilot", "staged", "key", "session", "lock_delay", "key_deletion", "policy", "role", "auth_method", "binding_rule", "token", "access_bootstrap", "query", "secrets", "history_prefix", "past_change"]  # noqa: Y015
+    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["preamble", "node", "service", "check", "topic_index", "result", "trailer", "autopilot", "staged", "key", "session", "lock_delay", "key_deletion", "policy", "role", "auth_method", "binding_rule", "token", "access_bootstrap", "query", "secrets", "history_prefix", "past_change", "key_batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 
 Global___StateFrame: _TypeAlias = StateFrame  # noqa: Y015
+
+@_typing.final
+class KeyBatch(_message.Message):
+    """KeyBatch is many keys, with one list for each field of KeyValue. All lists have the same length."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEYS_FIELD_NUMBER: _builtins.int
+    VALUES_FIELD_NUMBER: _builtins.int
+    FLAGS_FIELD_NUMBER: _builtins.int
+    SESSIONS_FIELD_NUMBER: _builtins.int
+    LOCK_INDEXES_FIELD_NUMBER: _builtins.int
+    CREATE_INDEXES_FIELD_NUMBER: _builtins.int
+    MODIFY_INDEXES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The names."""
+
+    @_builtins.property
+    def values(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The values."""
+
+    @_builtins.property
+    def flags(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The flags."""
+
+    @_builtins.property
+    def sessions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The sessions that hold the locks; empty: none."""
+
+    @_builtins.property
+    def lock_indexes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """How often each key was locked."""
+
+    @_builtins.property
+    def create_indexes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The log indexes at which the keys were created."""
+
+    @_builtins.property
+    def modify_indexes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The log indexes of their last changes."""
+
+    def __init__(
+        self,
+        *,
+        keys: _abc.Iterable[_builtins.bytes] | None = ...,
+        values: _abc.Iterable[_builtins.bytes] | None = ...,
+        flags: _abc.Iterable[_builtins.int] | None = ...,
+        sessions: _abc.Iterable[_builtins.str] | None = ...,
+        lock_indexes: _abc.Iterable[_builtins.int] | None = ...,
+        create_indexes: _abc.Iterable[_builtins.int] | None = ...,
+        modify_indexes: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_indexes", b"create_indexes", "flags", b"flags", "keys", b"keys", "lock_indexes", b"lock_indexes", "modify_indexes", b"modify_indexes", "sessions", b"sessions", "values", b"values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeyBatch: _TypeAlias = KeyBatch  # noqa: Y015
 
 @_typing.final
 class PrefixRecord(_message.Message):

@@ -9,6 +9,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from ...unit.common.backup.consul_files import consuls_file, key
 from ..cluster.fleet import AGENTS, Fleet, Node
 from ..harness.program import Program, prepared_rostra
 from .previous import NoHistory, last_version, prepared_version, third_version
@@ -62,6 +63,11 @@ def test_there_and_back(tmp_path: Path, version) -> None:
         replace(new, first, client)
         work(fleet, client, "mixed")
         eventually(lambda: client.api.get("/v1/console/status").json()["state"] == "passing", SOON_S, "an upgrade can wait for the status")
+        foreign = tmp_path / "foreign.snap"  # without an older server, its restore would use level 5
+        foreign.write_bytes(consuls_file(key("stages/old"), key("stages/mixed", Value="7")))
+        first.cli("snapshot", "restore", str(foreign))
+        for server in fleet.servers:
+            eventually(lambda at=server: at.api.get("/v1/kv/stages/mixed?raw&stale").json() == 7, SOON_S)
         replace(new, *others)
         work(fleet, client, "new")
         assert first.api.get("/v1/kv/stages?keys").json() == ["stages/mixed", "stages/new", "stages/old"]

@@ -102,11 +102,11 @@ def test_inspect_names_what_a_restore_skips_and_groups_the_keys(rostra: Rostra, 
     keys = [key(name, Value=bytes(size)) for name, size in (("a/b/1", 10), ("a/b/2", 10), ("a/c", 500), ("z", 0))]
     file.write_bytes(consuls_file((0, NODE), *keys, (12, {"SourceName": "a", "DestinationName": "b"})))
     shown = rostra("snapshot", "inspect", "-kvdetails", str(file)).out
-    assert "Key Name  Count  Size\na/c       1      545\na/b       2      110\nz         1      41\n" in shown
+    assert "Key Name  Count  Size\na/c       1      572\na/b       2      164\nz         1      68\n" in shown
     assert "\nSkipped intention a => b: rostra has no service mesh\n" in shown
     assert shown.endswith("raft_first_index = 1000000100\n")
     found = json.loads(rostra("snapshot", "inspect", "-format=json", "-kvdetails", "-kvdepth=1", "-kvfilter=a/b", str(file)).out)
-    assert (found["StatsKV"], found["Findings"][0]["Name"]) == ([{"Name": "a", "Count": 2, "Sum": 110}], "a => b")
+    assert (found["StatsKV"], found["Findings"][0]["Name"]) == ([{"Name": "a", "Count": 2, "Sum": 164}], "a => b")
 
 
 def test_inspect_reads_the_state_in_the_data_folder_of_a_consul_server(rostra: Rostra, file: Path, tmp_path: Path) -> None:

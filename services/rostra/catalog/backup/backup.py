@@ -8,7 +8,7 @@ belong to this cluster and this log.
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
@@ -19,8 +19,9 @@ from rostra.catalog.core.frames import RecordCapture, needs_level_2, pieces
 from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS
 from rostra.catalog.core.state import CatalogState
 from rostra.common.backup.archive import ArchiveWriter, Meta
+from rostra.common.backup.consul_keys import KeyRun
 from rostra.common.backup.consul_state import write_state
-from rostra.common.backup.frames import encode_frame, to_frame
+from rostra.common.backup.frames import LENGTH, FrameReader, decode_frame, encode_frame, encode_keys, from_batch, to_batch, to_frame
 from rostra.common.backup.reader import SnapshotReader, Tally
 from rostra.common.backup.records import DeletedKey, Record
 from rostra.common.model.access import AccessRecord
@@ -33,9 +34,14 @@ from rostra.common.model.sessions import Session
 from rostra.v1 import command_pb2
 from rostra.version import VERSION
 
-PART_BYTES: Final = 32 * 1024
+PART_BYTES: Final = 128 * 1024
 PART_FRAMES: Final = 128
 """A part of a restore ends at the first of both limits. Applying it takes a few milliseconds."""
+BATCH_BYTES: Final = 16 * 1024
+BATCH_KEYS: Final = 128
+"""A batch of keys ends at the first of both limits. A key with more bytes has a frame of its own."""
+KEYS_AS_FRAME: Final = 8
+"""So many keys of a batch count as one of ``PART_FRAMES``, because they take as long to apply."""
 SAMPLE_BYTES: Final = 2048
 MAX_PLAIN_BYTES: Final = 768 * 1024
 """A larger part is always compressed, so that it fits into a command."""
@@ -87,7 +93,7 @@ class Backup:
     def _frames(self, tally: Tally) -> Iterator[bytes]:
         for record in self._content(self._records):
             data = encode_frame(to_frame(record))
-            tally.add(record, len(data))
+            tally.add(type(record), len(data))
             yield data
 
     def _content(self, capture: RecordCapture) -> Iterator[Record]:
@@ -105,46 +111,71 @@ class PartMaker:
         self.access: list[AccessRecord] = []
         self._reader = reader
         self._restore_id = restore_id
+        self._complete: list[bytes] = []
+        """The parts that ``add`` has not returned yet."""
         self._held: list[bytes] = []
         self._size = 0
+        self._weight = 0
+        """What the held frames count against ``PART_FRAMES``."""
+        self._batch: list[KeyValue] = []
+        self._batch_size = 0
+        self._has_batches = False
         self._level = 1
         self._nodes: dict[str, Node] = {}
         """The nodes whose coordinate is stored if it comes."""
 
-    def add(self, record: Record) -> Iterator[bytes]:
+    def add(self, record: Record | KeyRun) -> Sequence[bytes]:
         """The frames of each part that is complete. Pass them through ``packed``."""
-        for frame in self._frames(record):
-            data = encode_frame(frame)
-            if self._held and (self._size + len(data) > PART_BYTES or len(self._held) >= PART_FRAMES):
-                yield self.rest()
-            self._held.append(data)
-            self._size += len(data)
+        if isinstance(record, KeyRun):
+            for key in record.keys:
+                self._add_key(key)
+        elif type(record) is KeyValue:
+            self._add_key(record)
+        elif type(record) is DeletedKey:
+            self._delay_lock(record.key)
+        else:
+            self._add_other(record)
+        if not self._complete:
+            return ()
+        complete, self._complete = self._complete, []
+        return complete
 
-    def rest(self) -> bytes:
-        """The frames that ``add`` has not returned. At the end of the file they are the last part, which may be empty."""
-        frames = b"".join(self._held)
-        self._held, self._size = [], 0
-        return frames
+    def rest(self) -> Sequence[bytes]:
+        """The parts that ``add`` has not returned, at the end of the file. There is at least one, which may be empty."""
+        self._end_batch()
+        return [*self._complete, b"".join(self._held)]
 
     def first_part(self, applied_index: int) -> RestorePart:
         """What all parts have in common, once the whole file is read. ``applied_index`` is the index of this cluster's log."""
         level = self._level
         part = RestorePart(self._restore_id, 0, b"", False, has_coordinates=level >= 2, needs_level_3=level >= 3, needs_level_4=level >= 4)
+        part = replace(part, has_key_batches=self._has_batches)
         if not self._reader.is_from_consul:
             return part
         delay_ns = min(max([MIN_LOCK_DELAY_NS, *(session.lock_delay_ns for session in self.sessions)]), MAX_LOCK_DELAY_NS)
         return replace(part, keeps_indexes=self._reader.meta.index <= applied_index, lock_delay_ns=delay_ns)
 
-    def _frames(self, record: Record) -> Iterator[command_pb2.StateFrame]:
+    def _add_key(self, record: KeyValue) -> None:
+        size = len(record.key) + len(record.value)
+        if size > BATCH_BYTES:
+            self._end_batch()
+            self._level = max(self._level, 3 if len(record.value) > SMALL_VALUE_BYTES else 2)
+            self._hold(to_frame(record))
+        else:
+            self._batch.append(record)
+            self._batch_size += size
+            if self._batch_size >= BATCH_BYTES or len(self._batch) >= BATCH_KEYS:
+                self._end_batch()
+        if record.lock_index and not record.session:
+            self._delay_lock(record.key)
+
+    def _delay_lock(self, key: bytes) -> None:
+        if self._reader.is_from_consul:
+            self._hold(command_pb2.StateFrame(lock_delay=command_pb2.LockDelay(key=key)))
+
+    def _add_other(self, record: Record) -> None:
         is_from_consul = self._reader.is_from_consul
         match record:
-            case KeyValue() | DeletedKey():
-                if isinstance(record, KeyValue):
-                    self._level = max(self._level, 3 if len(record.value) > SMALL_VALUE_BYTES else 2)
-                    yield to_frame(record)
-                if is_from_consul and (isinstance(record, DeletedKey) or (record.lock_index and not record.session)):
-                    yield command_pb2.StateFrame(lock_delay=command_pb2.LockDelay(key=record.key))
-                return
             case CoordinateUpdate():
                 if (node := self._nodes.pop(record.node.lower(), None)) is None:
                     return
@@ -155,17 +186,51 @@ class PartMaker:
                 self._nodes.pop(record.node.lower(), None)  # gossip measures the coordinate of a member
             case Session() if is_from_consul:
                 self.sessions.append(record)
-        frame = to_frame(record)
+        frame = self._reader.frame_of(record)
         if isinstance(record, AccessRecord):
             self.access.append(record)
             self._level = max(self._level, level_of_record(record))
         self._level = max(self._level, 1 + needs_level_2(frame), level_of_fields(frame))
-        yield frame
+        self._end_batch()
+        self._hold(frame)
+
+    def _end_batch(self) -> None:
+        if self._batch:
+            self._level = max(self._level, 2)
+            self._has_batches = True
+            self._hold(to_batch(self._batch), weight=max(1, len(self._batch) // KEYS_AS_FRAME))
+            self._batch, self._batch_size = [], 0
+
+    def _hold(self, frame: command_pb2.StateFrame, weight: int = 1) -> None:
+        data = encode_frame(frame)
+        if self._held and (self._size + len(data) > PART_BYTES or self._weight + weight > PART_FRAMES):
+            self._complete.append(b"".join(self._held))
+            self._held, self._size, self._weight = [], 0, 0
+        self._held.append(data)
+        self._size += len(data)
+        self._weight += weight
+
+
+def without_batches(part: RestorePart) -> RestorePart:
+    """A part of ``PartMaker`` with a frame for each key, which does not need level 5."""
+    if not part.has_key_batches:
+        return part
+    reader = FrameReader()
+    reader.feed(zlib.decompressobj().decompress(part.frames, PART_BYTES))  # a larger part is one frame, and no batch
+    frames: list[bytes] = []
+    has_batch = False
+    for data in reader.take(PART_FRAMES):
+        if (frame := decode_frame(data)).HasField("key_batch"):
+            frames += encode_keys(from_batch(frame.key_batch))
+            has_batch = True
+        else:
+            frames.append(LENGTH.pack(len(data)) + data)
+    return replace(part, frames=packed(b"".join(frames)) if has_batch else part.frames, has_key_batches=False)
 
 
 def packed(frames: bytes) -> bytes:
-    """The frames in zlib's format. A large value stays as it is if a sample shows that it is compressed or encrypted already: an attempt
-    would take nine tenths of the time of its restore."""
+    """The frames in zlib's format. Large values stay as they are if a sample shows that they are compressed or encrypted already: an
+    attempt would take nine tenths of the time of their restore."""
     sample = frames[len(frames) // 2 : len(frames) // 2 + SAMPLE_BYTES]
-    is_dense = PART_BYTES < len(frames) <= MAX_PLAIN_BYTES and len(zlib.compress(sample, 1)) >= len(sample)
+    is_dense = BATCH_BYTES < len(frames) <= MAX_PLAIN_BYTES and len(zlib.compress(sample, 1)) >= len(sample)
     return zlib.compress(frames, 0 if is_dense else 1)

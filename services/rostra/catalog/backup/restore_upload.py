@@ -19,7 +19,7 @@ from typing import IO, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from rostra.catalog.backup.backup import PartMaker, packed
+from rostra.catalog.backup.backup import PartMaker, packed, without_batches
 from rostra.catalog.backup.memory import require_memory
 from rostra.catalog.backup.restore_report import OWN_CLUSTER, TrustReport
 from rostra.catalog.backup.revival import by_id, named_records, require_auth_methods
@@ -105,6 +105,8 @@ async def restore(
             if origin is Origin.THIS and terms.revived and not terms.revives_tokens:
                 require_auth_methods(revived, terms.revived, state().store.access)
         ancestors = _new_ancestors(reader.meta, maker.access, origin, known=(own_cluster, *state().ancestors))
+        # Batches alone must not end the way back to version 0.4. Ancestors and named records have level 5 too.
+        propose = _with_fallback(propose, tries_batches=bool(state().ancestors or ancestors or (terms and terms.revived)))
         source = reader.meta.id[:80]
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})
         first, started, told = maker.first_part(state().applied_index), time.perf_counter(), 0.0
@@ -132,6 +134,21 @@ async def restore(
         await trust.compare(maker.access, before, state().store.access)
     restored = await _report(index, reader, maker, first, state(), trust)
     yield replace(restored, revived=tuple(" ".join(identify(each)) for each in revived))
+
+
+def _with_fallback(propose: Callable[[RestorePart], Awaitable[int]], *, tries_batches: bool) -> Callable[[RestorePart], Awaitable[int]]:
+    """Returns a function that proposes parts with their batches of keys until an older server prevents that, and then without."""
+
+    async def propose_part(part: RestorePart) -> int:
+        nonlocal tries_batches
+        if tries_batches and part.has_key_batches:
+            try:
+                return await propose(part)
+            except Unsupported:
+                tries_batches = False
+        return await propose(without_batches(part))
+
+    return propose_part
 
 
 async def _begin_guarded(
@@ -179,14 +196,15 @@ async def _read(chunks: AsyncIterator[bytes], reader: SnapshotReader, maker: Par
             raise BadRequest(f"the snapshot is larger than {MAX_FILE_BYTES} bytes", field="body")
         for start in range(0, len(chunk), CHUNK_BYTES):
             for record in reader.feed(chunk[start : start + CHUNK_BYTES]):
-                if isinstance(record, Policy):
+                if type(record) is Policy:
                     await asyncio.to_thread(reader.check_rules, record)
                 for frames in maker.add(record) if record is not None else ():
                     await spool.add(frames)
                 if time_slice.is_over():
                     await time_slice.next()
     reader.finish()
-    await spool.add(maker.rest())
+    for frames in maker.rest():
+        await spool.add(frames)
 
 
 async def _propose(propose: Callable[[RestorePart], Awaitable[int]], part: RestorePart) -> int:

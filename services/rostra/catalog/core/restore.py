@@ -19,6 +19,7 @@ This is part of the state machine, so the rule at the top of ``state`` holds her
 from __future__ import annotations
 
 import zlib
+from collections.abc import Sequence
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -32,13 +33,15 @@ from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.record_types import RECORDS
 from rostra.catalog.store.session_table import bindings
 from rostra.catalog.store.store import Store, fold
-from rostra.common.backup.frames import CONTENT, MAX_FRAME_SIZE, FrameReader, decode_frame
+from rostra.common.backup.frames import CONTENT, MAX_FRAME_SIZE, FrameReader, decode_frame, from_batch
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, RestorePart, RestoreTerms
 from rostra.common.model.key_history import Stamp
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.proto import autopilot_from_proto
+from rostra.common.model.proto_keys import key_value_from_proto
 from rostra.errors import Conflict
+from rostra.v1 import command_pb2
 
 PATIENCE_NS: Final = 60 * 10**9
 """A restore ends without effect if the next part does not arrive within this time."""
@@ -70,21 +73,18 @@ class Staging:
             raise Conflict("another restore has begun" if part.restore_id != self.restore_id else "a piece of the restore is missing")
         reader = FrameReader()
         reader.feed(_inflated(part.frames))
-        for data in reader.take(_FRAMES_AT_ONCE):
-            frame = decode_frame(data)
+        keys: list[KeyValue] = []
+        for frame in map(decode_frame, reader.take(_FRAMES_AT_ONCE)):
             kind = frame.WhichOneof("content")
-            require(kind in CONTENT or (kind == "lock_delay" and part.lock_delay_ns > 0), "a frame out of place")
-            if kind == "lock_delay":
-                self.store.keys.locks.set_delay(frame.lock_delay.key, moment.time_ns + min(part.lock_delay_ns, MAX_LOCK_DELAY_NS))
-            elif kind == "autopilot":
-                self.autopilot = autopilot_from_proto(frame.autopilot)
+            if kind == "key":
+                keys.append(key_value_from_proto(frame.key))
+            elif kind == "key_batch" and part.has_key_batches:
+                keys += from_batch(frame.key_batch)
             else:
-                record = record_of(frame, is_in(self.store))
-                if not part.has_coordinates and needs_level_2(frame):
-                    # A server of level 1 ignores coordinates and refuses other records, and all servers must reach the same state.
-                    require(isinstance(record.value, Node), "a frame out of place")
-                    record = Record(record.row, record.key, replace(record.value, coordinate=None))
-                self._here(record, moment, present, keeps_indexes=part.keeps_indexes).put(self.store)
+                self._add_keys(keys, part, moment.index, present)
+                keys.clear()
+                self._add_frame(frame, kind, part, moment, present)
+        self._add_keys(keys, part, moment.index, present)
         self.store.commit()
         require(reader.is_empty, "half a frame at the end of a piece")
         self.next_number += 1
@@ -118,6 +118,38 @@ class Staging:
             store.keys.deletions.add(moment.index, b"", is_prefix=True)
         return store
 
+    def _add_frame(self, frame: command_pb2.StateFrame, kind: str | None, part: RestorePart, moment: Moment, present: Store) -> None:
+        require(kind in CONTENT or (kind == "lock_delay" and part.lock_delay_ns > 0), "a frame out of place")
+        if kind == "lock_delay":
+            self.store.keys.locks.set_delay(frame.lock_delay.key, moment.time_ns + min(part.lock_delay_ns, MAX_LOCK_DELAY_NS))
+        elif kind == "autopilot":
+            self.autopilot = autopilot_from_proto(frame.autopilot)
+        else:
+            record = record_of(frame, is_in(self.store))
+            if not part.has_coordinates and needs_level_2(frame):
+                # A server of level 1 ignores coordinates and refuses other records, and all servers must reach the same state.
+                require(isinstance(record.value, Node), "a frame out of place")
+                record = Record(record.row, record.key, replace(record.value, coordinate=None))
+            self._here(record, moment, present, keeps_indexes=part.keeps_indexes).put(self.store)
+
+    def _add_keys(self, keys: Sequence[KeyValue], part: RestorePart, index: int, present: Store) -> None:
+        """Adds keys with the indexes of this cluster. They share their bytes with the present ones where these are equal."""
+        if not keys:
+            return
+        require(part.has_coordinates, "a frame out of place")
+        load = self.store.keys.load
+        for saved, old in zip(keys, present.keys.get_each([each.key for each in keys]), strict=True):
+            if saved.session:
+                require(saved.session in self.store.sessions, "a key without its session")
+            if part.keeps_indexes and self._can_keep_indexes(saved, saved, old, present):
+                load(saved)
+            elif old is None:
+                load(KeyValue(saved.key, saved.value, saved.flags, saved.session, saved.lock_index, index, index))
+            else:
+                value = old.value if old.value == saved.value else saved.value
+                lock_index = max(saved.lock_index, old.lock_index) + (saved.session not in ("", old.session))
+                load(KeyValue(old.key, value, saved.flags, saved.session, lock_index, old.create_index, index))
+
     def _delay_locks(self, moment: Moment, present: Store) -> None:
         """Takes over the present lock delays, and begins those of the locks that end with this restore."""
         locks = self.store.keys.locks
@@ -143,19 +175,17 @@ class Staging:
                 value = self._as_gossip_said(record.key[0], value, moment, present)
             if isinstance(old, Check):
                 value = replace(value, status_since_ns=status_since(old, value, moment))
-        if keeps_indexes and self._can_keep_indexes(record, value, old, present):
+        if keeps_indexes and self._can_keep_indexes(record.value, value, old, present):
             return Record(record.row, record.key, value)
-        if isinstance(value, KeyValue) and old is not None:
-            value = replace(value, lock_index=max(value.lock_index, old.lock_index) + (value.session not in ("", old.session)))
         created = index if old is None else old.create_index
         return Record(record.row, record.key, replace(value, create_index=created, modify_index=index))
 
-    def _can_keep_indexes(self, record: Record, value: Any, old: Any, present: Store) -> bool:
+    def _can_keep_indexes(self, saved: Any, value: Any, old: Any, present: Store) -> bool:
         """Whether each client that knows the record, from Consul or from here, sees a higher index if it has changed. ``value`` is what is
-        stored for ``record``, and ``old`` is the present record."""
+        stored for ``saved``, and ``old`` is the present record."""
         if not 0 < value.create_index <= value.modify_index < self.first_index:
             return False
-        if isinstance(value, Check) and value.status is not record.value.status:
+        if isinstance(value, Check) and value.status is not saved.status:
             return False
         if isinstance(value, KeyValue):
             if old is None:

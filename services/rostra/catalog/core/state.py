@@ -177,7 +177,8 @@ class CatalogState:
         return Stamp(self.applied_index, self.date_ns, author.kind.value, author.accessor_id, name)
 
     def _new_topics(self) -> TopicIndexes:
-        return TopicIndexes(lambda topic: exists(self.store, topic), calculate=lambda topic: calculated_index(self.store, topic))
+        store = self.store  # not ``self``: a replaced state in a cycle would wait for the garbage collector, which frees it in one step
+        return TopicIndexes(lambda topic: exists(store, topic), calculate=lambda topic: calculated_index(store, topic))
 
     def _restore(self, part: RestorePart, request_id: bytes, author: Author) -> ApplyResult:
         """Adds one part of a restore to the staged state. The last part replaces the whole state by the staged one."""
@@ -202,7 +203,7 @@ class CatalogState:
                 self.ancestors = tuple(dict.fromkeys((*self.ancestors, *part.ancestors)))[-MAX_ANCESTORS:]
                 self.staging, self.changes, replaced = None, self.changes.after(Restore(index, self.date_ns, author)), True
         except RostraError as error:
-            outcome = CommandOutcome(index, error)
+            outcome = CommandOutcome(index, error.with_traceback(None))  # its frames refer to the staged records
             if self.staging is not None and self.staging.restore_id == part.restore_id:
                 self.staging = None
         self.results.remember(request_id, outcome, subject_of(part))

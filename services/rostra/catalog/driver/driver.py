@@ -80,6 +80,8 @@ class CatalogDriver:
     ) -> None:
         self.state = CatalogState()
         self._discarded = Discarded()
+        self._staging = self.state.staging
+        """Keeps the records of a restore that the state gives up, so that they are not freed at once."""
         self.publications = Publications(self.state)
         self.applied = AppliedIndex()
         self.cluster_id = ""
@@ -135,22 +137,22 @@ class CatalogDriver:
             log.warning("the log of the server was put back: starting over", extra={"seen_index": self.state.applied_index})
             self.caught_up = False
             self._replace(CatalogState(), another_cluster=True)
-        state = self.state
         stream = self._consensus.attach(
             cluster_id=self.cluster_id,
-            applied_index=state.applied_index,
-            applied_term=state.applied_term,
+            applied_index=self.state.applied_index,
+            applied_term=self.state.applied_term,
             primary=self._primary,
             command_level=COMMAND_LEVEL,
         )
         async with stream:
             self.cluster_id = stream.cluster_id
             self.attached = True
-            self.applied.advance(state.applied_index)
+            self.applied.advance(self.state.applied_index)
             metrics.ATTACHED.set(1)
             backoff.reset()
-            log.info("attached to consensus", extra={"cluster": self.cluster_id, "applied_index": state.applied_index})
+            log.info("attached to consensus", extra={"cluster": self.cluster_id, "applied_index": self.state.applied_index})
             handover = Handover(stream, lambda: self.state, self.cluster_id, self._has_gossip, self._advised_snapshot_index)
+            self._discarded.release(self._loader)
             self._loader = None
             if self._consensus.near_log is not None:
                 self._consensus.near_log.deliver_by(lambda entries: self._take(entries, handover))
@@ -230,6 +232,9 @@ class CatalogDriver:
         outcomes, self._outcomes = self._outcomes, []
         for request_id, outcome in outcomes:
             self._on_applied(request_id, outcome)
+        if self._staging is not self.state.staging:
+            self._discarded.release(self._staging)
+            self._staging = self.state.staging
 
     def _apply_read(self, entry: CommittedEntry, read: ReadCommand | None) -> None:
         if read is None:
@@ -238,7 +243,8 @@ class CatalogDriver:
                 self.state.set_date(entry.date_ns)
             return
         request_id, command, author = read
-        if author.accessor_id and (token := self.state.store.access.tokens.get(author.accessor_id)) is not None and token.name:
+        store = self.state.store
+        if author.accessor_id and (token := store.access.tokens.get(author.accessor_id)) is not None and token.name:
             author = named(author, token.name)  # now, because the token of a person is gone after some hours
         if isinstance(command, BadRequest):
             applied = self.state.refuse(entry.index, entry.term, entry.time_ns, command, request_id)
@@ -247,6 +253,7 @@ class CatalogDriver:
         if isinstance(command, RestorePart):
             self._has_unused_parts = not applied.replaced
         if applied.replaced:
+            self._discarded.release(store)
             self._restored()
         else:
             self.publications.publish(entry.index, applied)
@@ -280,7 +287,8 @@ class CatalogDriver:
 
     def _replace(self, state: CatalogState, *, another_cluster: bool) -> None:
         self._discarded.add([self.state.store.keys.detach()])
-        self.state = state
+        self._discarded.release(self.state, self.state.store)
+        self.state, self._staging = state, state.staging
         self._has_unused_parts, self._parts_dropped_at = state.staging is not None, 0
         self.publications.reload(state)
         self.applied.restart(state.applied_index)

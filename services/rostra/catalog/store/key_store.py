@@ -60,6 +60,14 @@ class KeyStore:
         """The record of the key, or None."""
         return self._records.get(key)
 
+    def get_each(self, keys: Sequence[bytes]) -> list[KeyValue | None]:
+        """The record of each key, or None. Needs no search for each if few other keys lie between them. There is at least one key."""
+        limit = 4 * len(keys)
+        between = list(islice(chain.from_iterable(self._records.parts(min(keys), max(keys) + b"\0")), limit))
+        if len(between) == limit:
+            return list(map(self._records.get, keys))
+        return list(map({record.key: record for record in between}.get, keys))
+
     def below(self, prefix: bytes) -> SortedRecords[KeyValue]:
         """The keys with the prefix as they are now; there may be a few others before and after them."""
         return self._records.copy(prefix, end_of_prefix(prefix))

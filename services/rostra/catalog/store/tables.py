@@ -92,7 +92,7 @@ class Table(Generic[K, R]):
     def capture(self) -> Iterator[tuple[K, R]]:
         """All keys and records at the time of the call, in order. The copy takes 2 ms for 100,000 records."""
         records = self._records.copy()
-        return ((key, records[key]) for key in self.keys())
+        return ((key, records.pop(key)) for key in self.keys())  # records that were replaced meanwhile are freed one by one
 
     def frozen(self) -> FrozenTable[K, R]:
         """The same copy, for look-ups."""

@@ -5,7 +5,7 @@ reads them.
 ``records``        what a backup contains, and how a record that cannot be restored is reported
 ``frames``         the state in rostra's format
 ``consul_fields``  the fields of the records under Consul's names
-``consul_state``   the state in Consul's format
+``consul_state``   the state in Consul's format; ``consul_keys`` reads many of its keys at once
 ``soundness``      what a record needs to be restored
 ``reader``         the records of a file of either format
 ``schedule``       the gossip tag of scheduled backups, the syntax of their destination, and their names

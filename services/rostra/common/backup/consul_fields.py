@@ -12,7 +12,7 @@ from __future__ import annotations
 import enum
 import struct
 from collections.abc import Callable, Mapping
-from functools import cache
+from functools import cache, lru_cache
 from types import NoneType, UnionType
 from typing import Any, Final, NamedTuple, TypeVar, get_args, get_origin
 
@@ -44,6 +44,8 @@ S = TypeVar("S", bound=msgspec.Struct)
 
 OWN: Final = "Rostra"
 """The beginning of the name of a field that only rostra stores."""
+SMALL_PROXY_BYTES: Final = 1024
+"""Largest ``Proxy`` whose conversion is cached."""
 
 _TIME: Final = struct.Struct(">Bqih")
 """Go's binary form of a time: version, seconds since the year 1, nanoseconds, and the zone in minutes (-1: UTC)."""
@@ -57,11 +59,13 @@ class OddField(ValueError):
 
 class Codec(NamedTuple):
     """Converts a value to msgpack and back. ``read`` does not get nil. It raises ``TypeError`` or ``ValueError`` for an unfit value.
-    ``is_inexact``: the value is text that does not come back exactly, so it is also written as it is."""
+    ``is_inexact``: the value is text that does not come back exactly, so it is also written as it is. ``plain``: the type of a value
+    that needs no conversion, or only that from bytes to text. ``from_consul`` reads such a value without a call."""
 
     write: Callable[[Any], Any]
     read: Callable[[Any], Any]
     is_inexact: bool = False
+    plain: type | None = None
 
 
 def to_consul(record: msgspec.Struct) -> dict[str, Any]:
@@ -78,27 +82,39 @@ def to_consul(record: msgspec.Struct) -> dict[str, Any]:
 
 def from_consul(kind: type[S], fields: Any) -> S:
     """The record in a map. Unknown fields are skipped, and missing ones have their default. Raises ``OddField``."""
-    values = []
-    fields = _exactly(dict)(fields)
-    for field in _fields(kind):
-        value = fields.get(field.key)
-        try:
-            if value is None or field.codec is None:
-                values.append(field.default)
-            elif field.codec.is_inexact:
-                values.append(_as_written(field.codec, field.codec.read(value), text(fields.get(f"{OWN}{field.name}Text".encode()))))
-            else:
-                values.append(field.codec.read(value))
-        except OddField as error:
-            raise OddField(f"{field.name}.{error}") from None
-        except (TypeError, ValueError, OverflowError, RecursionError, struct.error, BadRequest):
-            raise OddField(field.name) from None
+    if type(fields) is not dict:
+        raise TypeError(dict)
+    defaults, places = _layout(kind)
+    values = list(defaults)
+    for place, key, plain, default, field in places:
+        value = fields.get(key)
+        if value is None or value is default:
+            continue
+        if plain is str and type(value) is bytes:
+            values[place] = value.decode("utf-8", "replace")
+        elif plain is type(value):
+            values[place] = value
+        else:
+            values[place] = _read_field(field, value, fields)
     return kind(*values)
 
 
 def text(value: Any) -> str:
     """Text of a file; empty for anything else. As in Consul's answers, bytes that are no UTF-8 are replaced."""
     return value.decode(errors="replace") if isinstance(value, bytes) else ""
+
+
+def _read_field(field: _Field, value: Any, fields: dict[bytes, Any]) -> Any:
+    codec = field.codec
+    assert codec is not None, "the field is in the record"
+    try:
+        if codec.is_inexact:
+            return _as_written(codec, codec.read(value), text(fields.get(f"{OWN}{field.name}Text".encode())))
+        return codec.read(value)
+    except OddField as error:
+        raise OddField(f"{field.name}.{error}") from None
+    except (TypeError, ValueError, OverflowError, RecursionError, struct.error, BadRequest):
+        raise OddField(field.name) from None
 
 
 def _as_written(codec: Codec, current: str, written: str) -> str:
@@ -109,6 +125,7 @@ def _as_written(codec: Codec, current: str, written: str) -> str:
         return current
 
 
+@cache
 def _exactly(kind: type) -> Callable[[Any], Any]:
     def read(value: Any) -> Any:
         if type(value) is not kind:
@@ -160,6 +177,19 @@ def _from_plain(value: Any) -> Any:
     return text(value) if isinstance(value, bytes) else value if value is None or isinstance(value, int) else _exactly(int)(value)
 
 
+def _read_proxy(value: Any) -> str:
+    """Each service has the field, and nearly all have the same empty one."""
+    if value == {}:
+        return ""
+    data = msgpack.packb(value)
+    return _small_proxy(data) if len(data) <= SMALL_PROXY_BYTES else proxy_text(documented_fields(_from_plain(value)))
+
+
+@lru_cache(maxsize=16)
+def _small_proxy(data: bytes) -> str:
+    return proxy_text(documented_fields(_from_plain(msgpack.unpackb(data, strict_map_key=False))))
+
+
 def _inside(name: str, kind: type = str) -> Codec:
     """A value that Consul has as a field of a map."""
 
@@ -177,11 +207,11 @@ def _unless_empty(codec: Codec) -> Codec:
 def _list_of(item: Codec, empty: Any) -> Codec:
     return Codec(
         lambda values: [item.write(each) for each in values] or None,
-        lambda values: tuple(empty if each is None else item.read(each) for each in _exactly(list)(values)),
+        lambda values: tuple([empty if each is None else item.read(each) for each in _exactly(list)(values)]),
     )
 
 
-_TEXT: Final = Codec(_same, lambda value: bytes.decode(value, errors="replace"))
+_TEXT: Final = Codec(_same, lambda value: bytes.decode(value, errors="replace"), plain=str)
 SECONDS: Final = Codec(lambda seconds: round(seconds * 1e9), lambda value: max(_exactly(int)(value), 0) / 1e9)
 """Consul's durations are nanoseconds."""
 TIME: Final = Codec(_write_time, _read_time)
@@ -191,9 +221,7 @@ JSON: Final = Codec(
     is_inexact=True,
 )
 """The text of a JSON object, which Consul has as a map."""
-PROXY: Final = Codec(
-    lambda json: documented_fields(JSON.write(json) or {}), lambda value: proxy_text(documented_fields(_from_plain(value))), is_inexact=True
-)
+PROXY: Final = Codec(lambda json: documented_fields(JSON.write(json) or {}), _read_proxy, is_inexact=True)
 """Consul gets only the documented fields, because another one might have a type there that ends the restore."""
 
 _INDEXES: Final = {"create_index": "CreateIndex", "modify_index": "ModifyIndex"}
@@ -300,6 +328,25 @@ def _fields(kind: type[msgspec.Struct]) -> tuple[_Field, ...]:
     return tuple(found)
 
 
+@cache
+def _layout(kind: type[msgspec.Struct]) -> tuple[tuple[Any, ...], tuple[tuple[int, bytes, type | None, Any, _Field], ...]]:
+    """The defaults of all fields. Then, for each field in Consul's record: its place among them, its key, ``Codec.plain``, a value that
+    is read as its default, and the field."""
+    fields = _fields(kind)
+    places = tuple(
+        (place, field.key, field.codec.plain, _written_default(field, field.codec), field)
+        for place, field in enumerate(fields)
+        if field.codec is not None
+    )
+    return tuple(field.default for field in fields), places
+
+
+def _written_default(field: _Field, codec: Codec) -> Any:
+    if codec.plain is str:
+        return field.default.encode()
+    return codec.write(field.default) if codec.plain or codec is SECONDS else None
+
+
 def _empty(kind: Any) -> Any:
     """What nil stands for."""
     origin = get_origin(kind) or kind
@@ -327,6 +374,6 @@ def _codec(kind: Any) -> Codec:
     simple: dict[type, Codec] = {
         str: _TEXT,
         float: Codec(float, _read_number),
-        **{each: Codec(_same, _exactly(each)) for each in (bytes, int, bool)},
+        **{each: Codec(_same, _exactly(each), plain=each) for each in (bytes, int, bool)},
     }
     return simple[kind]

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.consul_fields import OddField, from_consul, text, to_consul
+from rostra.common.backup.consul_keys import KEY_TYPE, KeyRun, leading_keys
 from rostra.common.backup.frames import decode_frame, from_frame, to_frame
 from rostra.common.backup.records import KINDS, DeletedKey, Finding, PlacedService, Record, finding, shown
 from rostra.common.model.access import MANAGEMENT_POLICY, AuthMethod, BindingRule, Bootstrap, Link, Policy, Role, Token, change_hash
@@ -49,7 +50,7 @@ class Type(enum.IntEnum):
     """The byte before a record."""
 
     REGISTRATION = 0
-    KEY = 2
+    KEY = KEY_TYPE
     SESSION = 3
     DELETED_KEY = 5
     COORDINATES = 6
@@ -74,8 +75,10 @@ _STORED: Final[Mapping[int, type[Any]]] = {
 _TYPE_OF: Final = {kind: number for number, kind in _STORED.items()}
 _INTERNAL: Final = {13: "root certificate", 14: "key of the authority", 15: "configuration of the authority", 30: "federation state"}
 _NO_MESH: Final = "rostra has no service mesh"
-_STATUSES: Final = {status.value.encode() for status in HealthStatus}
+_STATUSES: Final = {status.value for status in HealthStatus}
 _HEADER: Final = -1
+_MAPS: Final = frozenset({*_STORED, Type.REGISTRATION, Type.DELETED_KEY, Type.INDEX})
+_SCOPES: Final = frozenset({b"PeerName", b"Namespace", b"Partition"})
 
 
 def write_state(records: Iterable[Record], index: int, datacenter: str) -> Iterator[bytes]:
@@ -143,31 +146,35 @@ class StateReader:
         """Whether the bytes so far end with a record."""
         return self._type is None
 
-    def feed(self, data: bytes) -> Iterator[tuple[list[Record | Finding], int]]:
-        """For each of Consul's records that ``data`` completes: what it contains, and its size."""
-        self._scanner.feed(data)
-        self._held += data
-        while self._held:
+    def feed(self, data: bytes) -> Iterator[tuple[list[Record | Finding], int] | KeyRun]:
+        """For each of Consul's records that ``data`` completes: what it contains, and its size. Most keys come in runs."""
+        scanner, held = self._scanner, self._held
+        scanner.feed(data)
+        held += data
+        while held:
             if self._type is None:
-                self._type = self._scanner.read_bytes(1)[0]
-                self._take()
+                if held[0] == KEY_TYPE and (run := leading_keys(held)).keys:
+                    self._drop(len(scanner.read_bytes(sum(run.sizes))))
+                    yield run
+                    continue
+                self._type = scanner.read_bytes(1)[0]
+                self._drop(1)
             try:
-                self._scanner.skip()
+                scanner.skip()
             except msgpack.OutOfData:
-                if len(self._held) > MAX_RECORD_BYTES:
+                if len(held) > MAX_RECORD_BYTES:
                     raise BadSnapshot(f"the snapshot has a record of more than {MAX_RECORD_BYTES} bytes") from None
                 return
             except ValueError:
                 raise BadSnapshot("the snapshot is damaged: its state is no msgpack") from None
-            number, self._type, value = self._type, None, self._take()
-            yield self._content(number, value), len(value) + 1
+            size = scanner.tell() - self._start
+            number, self._type, value = self._type, None, held[:size]
+            self._drop(size)
+            yield self._content(number, value), size + 1
 
-    def _take(self) -> bytearray:
-        end = self._scanner.tell()
-        taken = self._held[: end - self._start]
-        del self._held[: end - self._start]
-        self._start = end
-        return taken
+    def _drop(self, size: int) -> None:
+        self._start += size
+        del self._held[:size]
 
     def _content(self, number: int, data: bytearray) -> list[Record | Finding]:
         value = _unpacked(data)
@@ -177,27 +184,16 @@ class StateReader:
             return []
         if value is None and len(data) > 1:
             return [Finding(f"record of type {number}", "", "it is too large, or has values that rostra cannot read")]
-        if number in _STORED or number in (Type.REGISTRATION, Type.DELETED_KEY, Type.INDEX):
-            if not isinstance(value, dict):
-                raise BadSnapshot(f"the snapshot is damaged: a record of type {number} is no map")
-        elif number != Type.COORDINATES:
-            return _foreign(number, value)
+        if number not in _MAPS:
+            return _coordinates(value) if number == Type.COORDINATES else _foreign(number, value)
+        if not isinstance(value, dict):
+            raise BadSnapshot(f"the snapshot is damaged: a record of type {number} is no map")
         try:
-            return self._converted(number, value)
+            return _out_of_scope(number, value) or self._converted(number, value)
         except OddField as error:
             return [Finding(*_named(number, value), f"rostra cannot read its field {error}")]
 
-    def _converted(self, number: int, fields: Any) -> list[Record | Finding]:
-        if number == Type.COORDINATES:
-            return _coordinates(fields)
-        parts = [part for part in (fields, fields.get(b"Service"), fields.get(b"Check")) if isinstance(part, dict)]
-        if peer := next((text(part[b"PeerName"]) for part in parts if part.get(b"PeerName")), None):
-            return [Finding(*_named(number, fields), f"it belongs to the peer {shown(peer)}")]
-        for part in parts:
-            for scope in (b"Namespace", b"Partition"):
-                if (name := text(part.get(scope))) not in ("", "default"):
-                    where = f"{' '.join(_named(number, fields))} is in the {scope.decode().lower()} {shown(name)}"
-                    raise BadSnapshot(f"{where}; rostra has only the default namespace and partition")
+    def _converted(self, number: int, fields: dict[bytes, Any]) -> list[Record | Finding]:
         match number:
             case Type.REGISTRATION:
                 self.datacenter = self.datacenter or shown(text(fields.get(b"Datacenter")))
@@ -216,8 +212,32 @@ class StateReader:
                 return [from_consul(_STORED[number], fields)]
 
 
+def _out_of_scope(number: int, fields: dict[bytes, Any]) -> list[Record | Finding]:
+    """The report about a record of a peer. Raises ``BadSnapshot`` for a record of another namespace or partition."""
+    parts = [fields, fields.get(b"Service"), fields.get(b"Check")]
+    scoped = [part for part in parts if isinstance(part, dict) and not _SCOPES.isdisjoint(part)]
+    if scoped and (peer := next((text(part[b"PeerName"]) for part in scoped if part.get(b"PeerName")), None)):
+        return [Finding(*_named(number, fields), f"it belongs to the peer {shown(peer)}")]
+    for part in scoped:
+        for scope in (b"Namespace", b"Partition"):
+            if (name := text(part.get(scope))) not in ("", "default"):
+                where = f"{' '.join(_named(number, fields))} is in the {scope.decode().lower()} {shown(name)}"
+                raise BadSnapshot(f"{where}; rostra has only the default namespace and partition")
+    return []
+
+
 def _unpacked(data: bytes | bytearray) -> Any:
     """The value; None if it has too many parts, or such that Python cannot hold."""
+    try:
+        if len(data) * MAP_WEIGHT <= MAX_VALUES:
+            return msgpack.unpackb(data, raw=True, strict_map_key=False)
+        return msgpack.unpackb(data, raw=True, strict_map_key=False, **_limits())
+    except (ValueError, TypeError):
+        return None
+
+
+def _limits() -> dict[str, Any]:
+    """The arguments with which msgpack raises ``ValueError`` after ``MAX_VALUES``."""
     left = MAX_VALUES
 
     def counted(container: Any) -> Any:
@@ -227,13 +247,7 @@ def _unpacked(data: bytes | bytearray) -> Any:
             raise ValueError(left)
         return container
 
-    limits = (
-        {"list_hook": counted, "object_hook": counted, "max_array_len": left, "max_map_len": left} if len(data) * MAP_WEIGHT > left else {}
-    )
-    try:
-        return msgpack.unpackb(data, raw=True, strict_map_key=False, **limits)
-    except (ValueError, TypeError):
-        return None
+    return {"list_hook": counted, "object_hook": counted, "max_array_len": left, "max_map_len": left}
 
 
 def _registration(fields: dict[bytes, Any]) -> list[Record | Finding]:
@@ -242,7 +256,7 @@ def _registration(fields: dict[bytes, Any]) -> list[Record | Finding]:
     try:
         if service is not None:
             read = from_consul(Service, service)
-            return [PlacedService(text(fields.get(b"Node")), replace(read, port=read.port or default_port(read.ports)))]
+            return [PlacedService(text(fields.get(b"Node")), read if read.port else replace(read, port=default_port(read.ports)))]
         return [from_consul(Node, fields)] if check is None else _check({**check})
     except TypeError:
         raise OddField("Service" if service is not None else "Check") from None
@@ -251,11 +265,11 @@ def _registration(fields: dict[bytes, Any]) -> list[Record | Finding]:
 def _check(fields: dict[bytes, Any]) -> list[Record | Finding]:
     status = text(fields.get(b"Status")) or HealthStatus.CRITICAL.value
     # Consul leaves a check of another status out of ?passing, but DNS and prepared queries return it. So it acts as a warning.
-    fields[b"Status"] = status.encode() if status.encode() in _STATUSES else HealthStatus.WARNING.value.encode()
+    fields[b"Status"] = status.encode() if status in _STATUSES else HealthStatus.WARNING.value.encode()
     check = from_consul(Check, fields)
     if check.definition.h2ping:
         check = replace(check, definition=replace(check.definition, h2ping_plaintext=fields[b"Definition"].get(b"H2PingUseTLS") is False))
-    return [check] if check.status.value == status else [check, finding(check, f"its status {status} becomes warning", is_kept=True)]
+    return [check] if status in _STATUSES else [check, finding(check, f"its status {status} becomes warning", is_kept=True)]
 
 
 def _coordinates(value: Any) -> list[Record | Finding]:

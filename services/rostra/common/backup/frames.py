@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from rostra.common.backup.records import PlacedService, Record
 from rostra.common.model import key_history, proto, proto_access, proto_keys, proto_queries
@@ -23,6 +23,9 @@ from rostra.v1 import catalog_pb2, command_pb2
 MAX_FRAME_SIZE: Final = MAX_VALUE_BYTES + 4 * 1024 * 1024
 """A record comes from one command, and a check also has the tags of its service."""
 LENGTH: Final = struct.Struct(">I")
+
+_BATCH_FIELDS: Final = ("keys", "values", "flags", "sessions", "lock_indexes", "create_indexes", "modify_indexes")
+"""In the order of the fields of ``KeyValue``."""
 
 
 def _check_to_proto(check: Check) -> catalog_pb2.Check:
@@ -66,6 +69,32 @@ def to_frame(record: Record) -> command_pb2.StateFrame:
 def from_frame(frame: command_pb2.StateFrame, kind: str) -> Record:
     """The record in a frame of that kind, which is one of ``CONTENT``."""
     return _FRAMES[kind][2](getattr(frame, kind))
+
+
+def to_batch(keys: Sequence[KeyValue]) -> command_pb2.StateFrame:
+    """One frame for all keys, of which there is at least one."""
+    frame = command_pb2.StateFrame()
+    for name, column in zip(_BATCH_FIELDS, zip(*map(astuple, keys), strict=True), strict=True):
+        getattr(frame.key_batch, name).extend(column)
+    return frame
+
+
+def from_batch(batch: command_pb2.KeyBatch) -> list[KeyValue]:
+    """The keys of a batch. Raises ``Conflict``."""
+    columns = [getattr(batch, name)[:] for name in _BATCH_FIELDS]
+    if len(set(map(len, columns))) != 1:
+        raise Conflict("the catalog's snapshot has a batch of keys whose lists differ in length")
+    return list(map(KeyValue, *columns))
+
+
+def encode_keys(keys: Iterable[KeyValue]) -> Iterator[bytes]:
+    """One encoded frame for each key. It fills the same message each time, which is faster than ``to_frame``."""
+    frame = command_pb2.StateFrame()
+    key = frame.key
+    for record in keys:
+        key.key, key.value, key.flags, key.session, key.lock_index, key.create_index, key.modify_index = astuple(record)
+        data = frame.SerializeToString()
+        yield LENGTH.pack(len(data)) + data
 
 
 def encode_frame(frame: command_pb2.StateFrame) -> bytes:

@@ -10,15 +10,17 @@ from msgspec.structs import replace
 
 from rostra.common.access.rules import read_rules
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta, RecordStats, Summary
+from rostra.common.backup.consul_keys import KeyRun
 from rostra.common.backup.consul_state import StateReader
 from rostra.common.backup.frames import CONTENT, LENGTH, FrameReader, decode_frame, from_frame
 from rostra.common.backup.records import KINDS, Finding, PlacedService, Record, finding, identify, shown
-from rostra.common.backup.soundness import Soundness, lost_effects
+from rostra.common.backup.soundness import MAY_LOSE_EFFECTS, Soundness, lost_effects
 from rostra.common.model.access import Policy
 from rostra.common.model.catalog import Check, CoordinateUpdate, Node
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.sessions import Session
 from rostra.errors import BadRequest, Conflict
+from rostra.v1 import command_pb2
 
 MAX_RECORDS: Final = 20_000_000
 """A small file can expand to far more records than a catalog could hold."""
@@ -35,10 +37,10 @@ class Tally:
     def __init__(self) -> None:
         self._counts: defaultdict[type, list[int]] = defaultdict(lambda: [0, 0], {kind: [0, 0] for kind in ALWAYS_COUNTED})
 
-    def add(self, record: Record, size: int) -> None:
-        count = self._counts[type(record)]
-        count[0] += 1
-        count[1] += size
+    def add(self, kind: type, size: int, count: int = 1) -> None:
+        sums = self._counts[kind]
+        sums[0] += count
+        sums[1] += size
 
     def summary(self, size: int) -> Summary:
         """The summary of a state of ``size`` bytes."""
@@ -80,16 +82,24 @@ class SnapshotReader:
             for record in self.feed(chunk):
                 if isinstance(record, Policy):
                     self.check_rules(record)
-                if record is not None:
+                if isinstance(record, KeyRun):
+                    for key, size in zip(record.keys, record.sizes, strict=True):
+                        self.record_size = size
+                        yield key
+                elif record is not None:
                     yield record
         self.finish()
 
-    def feed(self, data: bytes) -> Iterator[Record | None]:
+    def feed(self, data: bytes) -> Iterator[Record | KeyRun | None]:
         """The records that ``data`` completes, for a caller that must not block: each step is short, and yields None if it has no record.
         Call ``check_rules`` for each policy, and ``finish`` at the end."""
         for piece in self._archive.feed(data):
             yield None
             yield from self._consuls_records(piece) if self._archive.is_consuls_format else self._own_records(piece)
+
+    def frame_of(self, record: Record) -> command_pb2.StateFrame:
+        """The frame of a record. That of the last record is not made again."""
+        return self._soundness.frame_of(record)
 
     def check_rules(self, policy: Policy) -> None:
         """Reports a policy that rostra cannot read. This can take half a second."""
@@ -114,8 +124,12 @@ class SnapshotReader:
         else:
             self.unlisted += 1
 
-    def _consuls_records(self, piece: bytes) -> Iterator[Record | None]:
-        for content, size in self._consul.feed(piece):
+    def _consuls_records(self, piece: bytes) -> Iterator[Record | KeyRun | None]:
+        for found in self._consul.feed(piece):
+            if isinstance(found, KeyRun):
+                yield from self._sound_keys(found)
+                continue
+            content, size = found
             self._count()
             if not content:
                 yield None
@@ -124,13 +138,23 @@ class SnapshotReader:
                     self.report(each)
                     yield None
                 else:
-                    yield self._if_sound(each, size // len(content) if isinstance(each, CoordinateUpdate) else size)
+                    yield self._if_sound(each, size // len(content) if type(each) is CoordinateUpdate else size)
+
+    def _sound_keys(self, run: KeyRun) -> Iterable[Record | KeyRun | None]:
+        self._count(len(run.keys))
+        try:
+            for key in run.keys:
+                self._soundness.check(key)
+        except BadRequest:
+            return map(self._if_sound, run.keys, run.sizes)
+        self._tally.add(KeyValue, sum(run.sizes), len(run.keys))
+        return [run]
 
     def _if_sound(self, record: Record, size: int) -> Record | None:
         if isinstance(record, KeyValue) and record.session and not self._soundness.has_session(record.session):
             self.report(finding(record, "it loses its lock, because the session is missing", is_kept=True))
             record = replace(record, session="")
-        if isinstance(record, Session) and self.is_from_consul:  # Consul also binds a session to the checks in its old field
+        if type(record) is Session and self.is_from_consul:  # Consul also binds a session to the checks in its old field
             record = replace(record, node_checks=tuple(dict.fromkeys((*record.node_checks, *record.checks))))
         try:
             self._soundness.check(record)
@@ -160,16 +184,17 @@ class SnapshotReader:
         except Conflict as error:
             raise BadSnapshot(str(error)) from None
 
-    def _count(self) -> None:
-        self._records += 1
+    def _count(self, records: int = 1) -> None:
+        self._records += records
         if self._records > MAX_RECORDS:
             raise BadSnapshot(f"the snapshot has more than {MAX_RECORDS} records")
         if self.unlisted > MAX_UNLISTED:
             raise BadSnapshot(f"the snapshot has more than {MAX_UNLISTED} records that rostra cannot restore. {self.findings[-1]}")
 
     def _taken(self, record: Record, size: int) -> Record:
-        for effect in lost_effects(record):
-            self.report(finding(record, effect, is_kept=True))
-        self._tally.add(record, size)
+        if type(record) in MAY_LOSE_EFFECTS:
+            for effect in lost_effects(record):
+                self.report(finding(record, effect, is_kept=True))
+        self._tally.add(type(record), size)
         self.record_size = size
         return record

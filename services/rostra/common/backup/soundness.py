@@ -23,11 +23,14 @@ from rostra.common.model.rules import check_coordinate_update
 from rostra.common.model.sessions import Session
 from rostra.common.model.topics import SEPARATOR
 from rostra.errors import BadRequest
+from rostra.v1 import command_pb2
 
 MAX_KEY_BYTES: Final = MAX_COMMAND_BYTES - 8192
 """Largest key with its value: it must fit into a part of a restore."""
 MAX_OTHER_BYTES: Final = 4 << 20
 """Largest record that is no key."""
+MAY_LOSE_EFFECTS: Final = frozenset({Token, Role, AuthMethod, BindingRule})
+"""The types for which ``lost_effects`` can find something."""
 
 
 class Soundness:
@@ -39,6 +42,13 @@ class Soundness:
         self._sessions: set[str] = set()
         self._methods: set[str] = set()
         self._bound_methods: set[str] = set()
+        self._framed: tuple[Record, command_pb2.StateFrame] | None = None
+
+    def frame_of(self, record: Record) -> command_pb2.StateFrame:
+        """The frame of a record. The last one is kept, because a restore needs it right after the check."""
+        if self._framed is None or self._framed[0] is not record:
+            self._framed = record, to_frame(record)
+        return self._framed[1]
 
     def has_session(self, session_id: str) -> bool:
         return session_id in self._sessions
@@ -51,9 +61,12 @@ class Soundness:
         """Raises ``BadRequest`` with the reason if the record cannot be restored."""
         if isinstance(record, KeyValue):  # most records are keys, so they take the shortest way
             check_key(record)
-            _require(len(record.key) + len(record.value) <= MAX_KEY_BYTES, "its name is too long")
-            _require(min(record.flags, record.lock_index, record.create_index, record.modify_index) >= 0, "a number is negative")
-            _require(not record.session or self.has_session(record.session), "its session is missing")
+            if len(record.key) + len(record.value) > MAX_KEY_BYTES:
+                raise BadRequest("its name is too long")
+            if record.flags < 0 or record.lock_index < 0 or record.create_index < 0 or record.modify_index < 0:
+                raise BadRequest("a number is negative")
+            if record.session and not self.has_session(record.session):
+                raise BadRequest("its session is missing")
         elif isinstance(record, DeletedKey):
             _require(len(record.key) <= MAX_KEY_BYTES, "its name is too long")
         elif isinstance(record, PastChange):
@@ -65,7 +78,7 @@ class Soundness:
             self._require_node(record.node)
         else:
             try:
-                size = to_frame(record).ByteSize()
+                size = self.frame_of(record).ByteSize()
             except (ValueError, OverflowError):
                 raise BadRequest("a number in it is negative or too large") from None
             _require(size <= MAX_OTHER_BYTES, f"it has more than {MAX_OTHER_BYTES} bytes")
@@ -135,7 +148,7 @@ def lost_effects(record: Record) -> Iterator[str]:
 
 def _require_names(*names: str) -> None:
     _require(all(names), "it has no name or no ID")
-    _require(not any(SEPARATOR in name for name in names), "its name has a NUL character")
+    _require(SEPARATOR not in "".join(names), "its name has a NUL character")
 
 
 def _require(holds: bool, problem: str) -> None:

@@ -235,6 +235,7 @@ class RestorePart(Struct, frozen=True):
     needs_level_4: bool = False
     terms: RestoreTerms | None = None
     ancestors: tuple[str, ...] = ()
+    has_key_batches: bool = False
 
 
 class CoordinateUpdate(Struct, frozen=True):

@@ -97,6 +97,7 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.RestorePart.needs_level_4": 4,
     "rostra.v1.RestorePart.terms": 4,
     "rostra.v1.RestorePart.ancestors": 5,
+    "rostra.v1.RestorePart.has_key_batches": 5,
     "rostra.v1.RestoreTerms.revived": 5,
     "rostra.v1.Registration.session": 2,
     "rostra.v1.Session.owns_node": 2,
@@ -237,8 +238,8 @@ def level_of_fields(message: Message) -> int:
     """The highest level of the fields that are set in the message and its parts."""
     level = 1
     for field in _newer_fields(message.DESCRIPTOR):
-        value = getattr(message, field.name)
-        if message.HasField(field.name) if field.has_presence else value:
+        if message.HasField(field.name) if field.has_presence else getattr(message, field.name):
+            value = getattr(message, field.name)
             parts = value.values() if field.is_map else [value] if field.has_presence else value
             level = max([level, field.level, *(map(level_of_fields, parts) if field.has_parts else ())])
     return level

@@ -119,8 +119,8 @@ def _fill_service(message: catalog_pb2.Service, service: Service) -> None:
     for tag, place in service.tagged_addresses.items():
         tagged = message.tagged_addresses[tag]
         tagged.address, tagged.port = place.address, place.port
-    if service.meta:
-        message.meta.update(service.meta)
+    for name, value in service.meta.items():
+        message.meta[name] = value
     if service.port:
         message.port = service.port
     if service.socket_path:
@@ -151,12 +151,12 @@ def service_from_proto(message: catalog_pb2.Service) -> Service:
         id=message.id or message.name,
         name=message.name,
         kind=message.kind,
-        tags=tuple(message.tags),
+        tags=tuple(message.tags[:]),
         address=message.address,
         tagged_addresses={tag: ServiceAddress(place.address, place.port) for tag, place in addresses.items()}
         if (addresses := message.tagged_addresses)
         else {},
-        meta=dict(meta) if (meta := message.meta) else {},
+        meta={name: meta[name] for name in meta} if (meta := message.meta) else {},
         port=message.port or default_port(ports),
         socket_path=message.socket_path,
         weights=weights,
@@ -251,7 +251,7 @@ def check_from_proto(message: catalog_pb2.Check) -> Check:
         output=message.output,
         service_id=message.service_id,
         service_name=message.service_name,
-        service_tags=tuple(message.service_tags),
+        service_tags=tuple(message.service_tags[:]),
         type=message.type,
         definition=definition_from_proto(message.definition) if message.HasField("definition") else NO_DEFINITION,
         create_index=message.create_index,

@@ -167,7 +167,9 @@ class _Lane:
 
     def _take(self) -> bool:
         if not self._served:
-            self._end, self._processor_s = perf_counter() + SLICE_S, thread_time()
+            self._end = perf_counter() + SLICE_S
+            if self._rests:  # this clock is a system call, at which a busy machine often runs another process
+                self._processor_s = thread_time()
             self._schedule()
         elif perf_counter() >= self._end:
             return False

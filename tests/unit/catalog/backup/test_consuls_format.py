@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from rostra.catalog.backup.backup import without_batches
 from rostra.catalog.store.record_types import RECORDS
 from rostra.common.backup.consul_fields import NAMES, _fields
 from rostra.common.backup.frames import CONTENT
@@ -63,7 +64,7 @@ def test_equal_states_have_equal_bytes() -> None:
 
 
 def test_each_frame_of_the_state_is_in_backups_or_belongs_to_this_log() -> None:
-    of_this_log = {"preamble", "trailer", "topic_index", "result", "staged", "lock_delay", "key_deletion", "secrets"}
+    of_this_log = {"preamble", "trailer", "topic_index", "result", "staged", "lock_delay", "key_deletion", "secrets", "key_batch"}
     assert set(command_pb2.StateFrame.DESCRIPTOR.fields_by_name) == {*CONTENT, *of_this_log}
     assert (*(row.frame for row in RECORDS), "autopilot") == CONTENT
 
@@ -85,7 +86,7 @@ def test_each_field_has_consuls_name_or_is_known_to_be_ours() -> None:
 def test_a_restore_has_the_level_of_its_records(in_consuls_format: bool) -> None:
     def level() -> int:
         (part,) = parts_of(file_of(book.state, in_consuls_format=in_consuls_format))
-        return encode_command(part, b"").level
+        return encode_command(without_batches(part), b"").level
 
     book = Book()
     book.register("a")
@@ -164,7 +165,7 @@ def test_free_locks_and_deleted_keys_are_delayed_on_every_server(longest_s: int,
         key("free", LockIndex=1),
         key("held", LockIndex=1, Session=ID_1),
         (5, {"Key": "deleted"}),
-        *(key(f"plain{n}") for n in range(130)),
+        *(key(f"plain{n}") for n in range(1100)),
     ]
     first, last = parts_of(consuls_file((0, NODE), session(ID_1, LockDelay=longest_s * SECOND), *keys))
     book = Book()

@@ -36,7 +36,7 @@ def parts_of(data: bytes, restore_id: bytes = b"r" * 16, applied_index: int = 0)
     reader = SnapshotReader()
     maker = PartMaker(reader, restore_id)
     records = reader.read(data[start : start + 500] for start in range(0, len(data), 500))
-    parts = [*(frames for record in records for frames in maker.add(record)), maker.rest()]
+    parts = [*(frames for record in records for frames in maker.add(record)), *maker.rest()]
     first = maker.first_part(applied_index)
     return [replace(first, number=number, frames=packed(frames), last=number == len(parts) - 1) for number, frames in enumerate(parts)]
 

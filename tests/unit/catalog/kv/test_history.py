@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
+from rostra.catalog.backup.backup import without_batches
 from rostra.catalog.kv.versions import fill_page
 from rostra.catalog.store import key_history
 from rostra.common.backup.archive import BadSnapshot
@@ -149,7 +150,7 @@ def test_a_restore_brings_versions_of_another_log(in_consuls_format: bool) -> No
     source.ok(op("lock", b"c/held", b"held", session=ID_1))
     put(source, b"c/a", b"1", b"2")
     file = file_of(source.state, in_consuls_format=in_consuls_format)
-    assert encode_command(parts_of(file)[0], b"").level == 4
+    assert encode_command(without_batches(parts_of(file)[0]), b"").level == 4
     restore(book, file)
     restored = book.state.applied_index
     put(book, b"c/a", b"3")

@@ -16,7 +16,8 @@ MEMBERS = ("meta.json", "state.bin", "SHA256SUMS")
 
 
 def key(name: str | bytes, created: int = 1, modified: int = 1, **fields: Any) -> tuple[int, Any]:
-    return 2, {"Key": name, "Value": None, "CreateIndex": created, "ModifyIndex": modified, **fields}
+    empty = {"Value": None, "Flags": 0, "Session": "", "LockIndex": 0}
+    return 2, {"Key": name, **empty, "CreateIndex": created, "ModifyIndex": modified, **fields}
 
 
 def session(session_id: str, **fields: Any) -> tuple[int, Any]:

@@ -13,6 +13,7 @@ import pytest
 from rostra.common.backup import consul_state, reader
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.consul_fields import NAMES
+from rostra.common.backup.consul_keys import RUN_BYTES, KeyRun
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import PlacedService, Record
 from rostra.common.model.access import MANAGEMENT_POLICY, Bootstrap, Link, TemplatedPolicy
@@ -97,6 +98,9 @@ def test_access_control_stays_closed() -> None:
         ((17, {**TOKEN, "TemplatedPolicies": [{"TemplateName": "builtin/api-gateway"}]}), "Changed token a (old): it has no rights"),
         ((19, {"ID": ID, "Name": "p", "Rules": 'kye_prefix "" {}'}), "Changed policy p: its tokens have no rights"),
         ((27, {"Name": "m", "Type": "aws-iam", "Config": {"Key": SECRET}}), "Changed auth method m: nobody can log in"),
+        (key("k", Flags=True), "Skipped key k: rostra cannot read its field Flags"),
+        (key("k", LockIndex=-1), "Skipped key k: a number is negative"),
+        (key("k", PeerName="p"), "Skipped key k: it belongs to the peer p"),
         (key("k", Session=ID), "Changed key k: it loses its lock"),
         ((7, {"ID": ID, "Service": {"Failover": {"Targets": [{"Peer": "p"}]}}}), f"Changed query {ID}: it loses the failover targets"),
         ((7, {"ID": ID, "Token": SECRET, "Service": {"Peer": "p"}}), f"Skipped query {ID}: it asks the peer p"),
@@ -166,6 +170,23 @@ def test_a_bad_file_is_refused_in_little_memory(monkeypatch: pytest.MonkeyPatch,
         assert tracemalloc.get_traced_memory()[1] < 8 << 20
     finally:
         tracemalloc.stop()
+
+
+def test_runs_of_keys_are_read_and_checked_like_single_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    odd = [None, True, 0, -1, 2**64 - 1, 0.0, "", ID, b"\xff", bytes(RUN_BYTES), msgpack.ExtType(1, b""), [], [1], {}, {1: 1}]
+    _, usual = key("k", 3, 4, Value="v", Flags=5, LockIndex=6)
+    unusual = [(2, {**usual, name: value}) for name in (*usual, "PeerName") for value in odd]
+    unusual += [(5, usual), (99, usual), (2, {"Key": "short"})]
+    data = consuls_file((0, NODE), session(ID), *(record for each in unusual for record in [*[(2, usual)] * 10, each]))
+
+    def result() -> object:
+        each = SnapshotReader()
+        return [(repr(record), each.record_size) for record in each.read([data])], each.findings, each.summary
+
+    assert sum(len(each.keys) for each in SnapshotReader().feed(data) if isinstance(each, KeyRun)) > 1000
+    in_runs = result()
+    monkeypatch.setattr(consul_state, "leading_keys", lambda state: KeyRun([], []))
+    assert result() == in_runs
 
 
 def test_no_value_of_any_field_is_more_than_a_finding() -> None:
