@@ -1,11 +1,12 @@
 """Long work in slices of a millisecond, of which each turn of the event loop runs only a few (docs/design/gateway.md).
 
 Everything else, such as Raft's messages, gossip, renewals and short requests, runs in every turn and waits for these few slices only.
-Slices wait in three lanes. Each lane has one slice in each turn, so none can hold up another:
+Slices wait in four lanes. Each lane has one slice in each turn, so none can hold up another:
 
 - The process's own work, such as applying the log, takes turns (``TimeSlice()``).
 - The first slice of each request that may be long runs in the order of arrival (``begin_request``). Most requests need no second one.
 - Of the requests that need more, the oldest goes first. So few are in progress at a time, and one whose client reads slowly holds no place.
+- After ``LARGE_SLICES``, a request moves to a lane of the same order. So a smaller request does not wait for the end of a large list.
 
 Steps that are short, but come in thousands, pass a ``TurnLimit`` instead.
 """
@@ -26,6 +27,8 @@ T = TypeVar("T")
 
 SLICE_S: Final = 0.001
 """Time that passes, not processor time. On a busy machine a slice does less work, but at least one step."""
+LARGE_SLICES: Final = 100
+"""The most slices for which one request holds up a smaller one."""
 CHECK_EVERY: Final = 16
 """Items between two checks of the clock."""
 OVERRUN_S: Final = 0.02
@@ -38,11 +41,12 @@ _numbers: Final = count(1)
 class TimeSlice:
     """The time for which work may run before other tasks get a turn. The work checks ``is_over`` after each of its steps."""
 
-    __slots__ = ("_end", "_request")
+    __slots__ = ("_end", "_request", "_used")
 
     def __init__(self, request: int = 0) -> None:
         """``request`` is the number that ``begin_request`` gave to the request; 0 for the process's own work."""
         self._request = request
+        self._used = 0
         self._end = perf_counter() + SLICE_S
 
     def is_over(self) -> bool:
@@ -51,7 +55,11 @@ class TimeSlice:
     async def next(self) -> None:
         """Lets other tasks run, then begins a new slice."""
         lanes = _lanes(asyncio.get_running_loop())
-        await (lanes.further.wait(self._request) if self._request else lanes.own.wait(next(_numbers)))
+        if self._request:
+            self._used += 1
+            await (lanes.further if self._used < LARGE_SLICES else lanes.large).wait(self._request)
+        else:
+            await lanes.own.wait(next(_numbers))
         self._end = perf_counter() + SLICE_S
 
 
@@ -203,8 +211,9 @@ class _Lanes(NamedTuple):
     own: _Lane
     first: _Lane
     further: _Lane
+    large: _Lane
 
 
 @lru_cache(maxsize=16)  # an agent has one event loop; a program that embeds agents may have more
 def _lanes(loop: asyncio.AbstractEventLoop) -> _Lanes:
-    return _Lanes(_Lane(loop, rests=False), _Lane(loop, rests=True), _Lane(loop, rests=True))
+    return _Lanes(_Lane(loop, rests=False), _Lane(loop, rests=True), _Lane(loop, rests=True), _Lane(loop, rests=True))

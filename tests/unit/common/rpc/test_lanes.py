@@ -143,3 +143,19 @@ async def test_a_task_that_is_cancelled_after_it_was_woken_leaves_the_lane_free(
         for _ in range(3):
             await asyncio.sleep(0)
         assert may_begin_request()
+
+
+async def test_a_request_of_a_few_slices_does_not_wait_for_the_end_of_a_large_list(loop: Loop) -> None:
+    large = asyncio.create_task(loop.request("large", 1000))
+    await asyncio.sleep(0)
+    await loop.request("small", 5)
+    assert len(loop.turns_of("large")) < 120
+    began = loop.turn
+    await loop.request("later", 5)
+    assert loop.turn - began < 15
+    await large
+
+
+async def test_steady_small_requests_do_not_stop_a_large_list(loop: Loop) -> None:
+    await asyncio.gather(loop.request("large", 300), *(loop.request("small", 10) for _ in range(100)))
+    assert loop.turns_of("large")[-1] < loop.turns_of("small")[500]
