@@ -29,8 +29,8 @@ from rostra.views.reader import Reading
 MANY_SERVICES: Final = 2048
 """Most services whose instances are watched one by one for a filter. With more services, a filter by name and tags applies to the union of
 the tags of each service, and a catalog applies all other conditions."""
-MANY_INSTANCES: Final = 20_000
-"""Most instances that are watched for a filter. Their views take about 100 MB."""
+MANY_INSTANCES: Final = 5000
+"""Most instances that are watched for a filter. Their views take about 30 MB, and 0.6 s of processor time to load."""
 
 
 class CatalogReads:
