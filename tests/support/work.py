@@ -10,7 +10,7 @@ from typing import Any
 
 
 @contextmanager
-def counted_lines(modules: str = "") -> Iterator[Callable[[], int]]:
+def counted_lines(modules: str | tuple[str, ...] = "") -> Iterator[Callable[[], int]]:
     """Yields a function that returns how many lines of Python this thread has run in the block. Work in C is not counted, nor
     are modules whose names do not begin with ``modules``."""
     count, before = 0, sys.gettrace()

@@ -297,9 +297,11 @@ async def test_the_work_for_a_page_does_not_grow_with_the_list(world, monkeypatc
     each_key = SortedList.__iter__
     monkeypatch.setattr(SortedList, "__iter__", lambda keys: (key for key in each_key(keys)))  # so that a copy counts too
     monkeypatch.setattr(time_slices, "SLICE_S", 1000.0)
+    # Not the event loop and its timers: more of them run during a call on a busy machine.
+    paging = ("rostra.catalog.discovery", "rostra.catalog.queries", "rostra.catalog.store", "rostra.common.rpc.pages", __name__)
 
     async def lines(name, fields, after):
-        with counted_lines() as count:
+        with counted_lines(paging) as count:
             await ask(world, name, paged=True, after=after, **fields)
         return count()
 
