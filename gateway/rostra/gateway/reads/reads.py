@@ -12,8 +12,9 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from operator import attrgetter
 from typing import Final, TypeAlias
 
@@ -38,7 +39,6 @@ from rostra.gateway.settings import GatewaySettings
 from rostra.views.barriers import Barrier
 from rostra.views.callers import EVERYBODY, Rights
 from rostra.views.reader import BarrierReader, Reading
-from rostra.views.view import View
 
 JITTER_FRACTION: Final = 1 / 16
 """Largest random extension of a blocking query, as a fraction of its time, so that queries that began together end at different times."""
@@ -52,6 +52,9 @@ LEVEL: Final[Mapping[Consistency, Header]] = {
 
 Coordinates: TypeAlias = Callable[[], Awaitable[Mapping[str, Coordinate]]]
 """Returns the network coordinates of the nodes, by node name."""
+
+_TOPIC_BYTES: Final = 64
+"""About what a topic takes besides its name."""
 
 _hides: Final = attrgetter("hides")
 
@@ -153,8 +156,9 @@ class Reads:
         """Prepares a read. ``text`` is a filter expression, and ``match`` its compiled form, unless the lookup applies it. ``rights``
         decide what the answer shows."""
         topics = rights.see(lookup.topics)
-        render: Callable[[Sequence[View]], bytes] = lambda views: lookup.render(views, match)  # noqa: E731
-        results = self.results.get((topics, lookup.key, text), render, lookup.signal, lookup.since)
+        render = (lookup.whole or lookup.render) if match is None else partial(lookup.render, match=match)
+        key_bytes = len(repr((lookup.key, text))) + sum([len(topic.name) + _TOPIC_BYTES for topic in topics])
+        results = self.results.get((topics, lookup.key, text), render, lookup.signal, lookup.since, key_bytes)
         need = token_need(rights, topics, has_filter=bool(text))
         return Read(lookup, results, options, topics=topics, text=text, match=match, pretty=pretty, cacheable=cacheable, near=near,
                     gzip=gzip, token_need=need)  # fmt: skip
@@ -275,8 +279,11 @@ class Reads:
             reading = self.reader.peek(read.topics, barrier)
         except RostraError:
             return b""  # ``answer`` meets the same error and reports it
+        is_first = not read.results.index
         if reading is None or not self.can_render_at_once(read, reading):
             return b""
+        if is_first and not reading.views[0].lasts:  # a kept response serves for a second at most, and few names come again so soon
+            return self._encode(read, reading, date, extra)
         encoded = self.encoded_response(read, reading, date, extra)
         read.results.encoded_responses[read.variant].freshness = freshness
         return encoded
@@ -295,10 +302,13 @@ class Reads:
         kept = results.encoded_responses.get(read.variant)
         if kept is not None and kept.matches(date, contact):
             return kept.encoded
-        answer = self._render(read, results, reading)
-        encoded = encode(Answer(answer.status, (*answer.headers, *extra), answer.body), date)
+        encoded = self._encode(read, reading, date, extra)
         results.keep(read.variant, EncodedResponse(encoded, date, contact))
         return encoded
+
+    def _encode(self, read: Read, reading: Reading, date: bytes, extra: tuple[Header, ...]) -> bytes:
+        answer = self._render(read, read.results, reading)
+        return encode(Answer(answer.status, (*answer.headers, *extra), answer.body), date)
 
     def _results_of(self, read: Read, reading: Reading) -> ResultSet:
         """Returns the result set for the present views. If rendering would be slow, returns it as it is: the caller must have awaited

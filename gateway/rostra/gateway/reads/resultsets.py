@@ -278,14 +278,16 @@ class ResultSets:
     def __len__(self) -> int:
         return len(self._sets)
 
-    def get(self, key: Hashable, render: Callable[[Sequence[View]], bytes], signal: Signal = None, since: Signal = None) -> ResultSet:
-        """The result set of ``key``; created if there is none."""
+    def get(
+        self, key: Hashable, render: Callable[[Sequence[View]], bytes], signal: Signal = None, since: Signal = None, key_bytes: int = 0
+    ) -> ResultSet:
+        """The result set of ``key``; created if there is none. ``key_bytes`` is about how much memory the key takes."""
         found = self._sets.get(key)
         if found is None:
             found = self._sets[key] = ResultSet(render, self._on_growth, signal, since)
-            if (size := len(repr(key))) > LONG_KEY:
-                found.key_bytes, self._long_keys[key] = size, None
-                self._key_bytes += size
+            if key_bytes > LONG_KEY:
+                found.key_bytes, self._long_keys[key] = key_bytes, None
+                self._key_bytes += key_bytes
                 while self._key_bytes > MAX_KEY_BYTES:
                     self._forget(next(iter(self._long_keys)))
             if len(self._sets) > self._limit:

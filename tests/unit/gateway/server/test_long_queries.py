@@ -53,11 +53,12 @@ async def test_a_waiting_query_keeps_no_body(world: World) -> None:
     assert not protocol._current._body
 
 
-async def test_long_requests_do_not_fill_the_caches(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("start", ["web?tag=", "web?node-meta=", "web"])
+async def test_long_requests_do_not_fill_the_caches(world: World, start: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resultsets, "MAX_KEY_BYTES", 100_000)
     door, connection = world.role.door, await world.connect()
     for number in range(10):
-        connection.send("GET", f"/v1/health/service/web?tag={number}{LONG}")
+        connection.send("GET", f"/v1/health/service/{start}{number}{LONG}")
         connection.send("GET", "/v1/health/service/web", headers={"Accept-Encoding": f"{number}{LONG}"})
         assert [(await connection.receive()).status for _ in range(2)] == [200, 200]
     assert (len(door.reads.results), len(door.router.prepared)) == (3 + 1, 0)

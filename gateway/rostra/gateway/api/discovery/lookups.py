@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final
+
+from msgspec.structs import replace
 
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.topics import ANY_CHECKS, NODE_ENTRY_KEY, NODES, SERVICES_WITH_INSTANCES, Entry, Topic, TopicKind, node_key
@@ -12,7 +14,7 @@ from rostra.gateway.api.discovery import fragments, listings
 from rostra.gateway.api.discovery.fragments import Fragments
 from rostra.gateway.api.discovery.listings import Pairs
 from rostra.gateway.http.encoding import encode_json, join_list
-from rostra.gateway.reads.lookup import Lookup, Match, Row, Views
+from rostra.gateway.reads.lookup import Listing, Lookup, Match, Row, Views
 from rostra.views.view import View
 
 _STATES: Final = frozenset(status.value for status in HealthStatus) | {"any"}
@@ -97,7 +99,21 @@ def health_service(render: Fragments, name: str, tags: tuple[str, ...], meta: Pa
 
 
 def _instances(kind: str, render: Callable[[Entry], bytes], name: str, tags: tuple[str, ...], meta: Pairs, *, passing: bool) -> Lookup:
+    topic = Topic(TopicKind.SERVICE, name)
+    make = _of_any_service.__wrapped__ if tags or meta else _of_any_service  # these can be long, so they are not cached
+    lookup, listing_of = make(kind, render, tags, meta, passing)
+    return replace(lookup, topics=(topic,), listing=partial(listing_of, topic))
+
+
+@lru_cache(maxsize=64)
+def _of_any_service(
+    kind: str, render: Callable[[Entry], bytes], tags: tuple[str, ...], meta: Pairs, passing: bool
+) -> tuple[Lookup, Callable[[Topic], Listing]]:
+    """What the lookups of instances share. Closures for each name would be most of the objects that a first read leaves behind."""
     wanted = frozenset(tag.lower() for tag in tags)
+
+    def listing_of(topic: Topic) -> Listing:
+        return listings.instances(render, topic, tags, meta, passing=passing, with_checks=kind == "health")
 
     def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(render):
@@ -114,9 +130,7 @@ def _instances(kind: str, render: Callable[[Entry], bytes], name: str, tags: tup
 
     narrowed = bool(wanted or meta or passing)
     whole = None if narrowed else lambda views: join_list(views[0].fragments(render))
-    topic = Topic(TopicKind.SERVICE, name)
-    listing = partial(listings.instances, render, topic, tags, meta, passing=passing, with_checks=kind == "health")
-    return Lookup((topic,), (kind, wanted, meta, passing), rows, _list, whole, nearness=True, listing=listing)
+    return Lookup((), (kind, wanted, meta, passing), rows, _list, whole, nearness=True), listing_of
 
 
 def service_checks(name: str, meta: Pairs) -> Lookup:
