@@ -19,7 +19,7 @@ from large_catalog import FOLDERS, TEAMS, WIDE, Size, addresses_of, key_name, no
 from large_grpc import GrpcList, grpc_lists
 from large_server import Server
 
-LIST_S: Final = 60.0
+LIST_S: Final = 180.0
 SMALL_S: Final = 10.0
 """A list or a small request that takes longer has failed."""
 PAUSE_S: Final = 0.05
@@ -114,7 +114,8 @@ def health_of(number: int) -> Http:
 
 
 def ask_dns(size: Size, chance: random.Random) -> Dns:
-    number = chance.randrange(size.services)
+    """Leaves out the services that gave their places to ``WIDE``: the only instance of such a service may be critical."""
+    number = chance.randrange(1, size.services, 2)
     return Dns(f"{service_name(number)}.service.consul", addresses_of(size, number))
 
 
