@@ -45,6 +45,7 @@ from rostra.common.access.modes import enforces
 from rostra.common.model.identity import Identity
 from rostra.common.process_limits import set_agent_limits, shared_opener
 from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.wake_ups import take_all_wake_ups
 from rostra.common.shared_folder import is_in_consuls
 from rostra.common.telemetry import logs
 from rostra.common.telemetry.report import log_metrics
@@ -89,6 +90,7 @@ def main(argv: Sequence[str], role: str | None) -> int:
 
             add_syslog(loaded.settings.logs)
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+            take_all_wake_ups(runner.get_loop())
             if loaded.settings.keeps_certificates:
                 from rostra.agent.admission.entry import enter
                 from rostra.agent.compose.composition import outside_log

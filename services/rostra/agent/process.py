@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from rostra.agent.housekeeping import keep_house
+from rostra.common.rpc.time_slices import let_threads_interrupt_slices
 from rostra.common.telemetry.garbage import disable_full_collections
 from rostra.errors import RostraError
 
@@ -78,6 +79,7 @@ class Process:
     async def run(self, on_started: Callable[[], object] = lambda: None) -> int:
         """Runs the roles and returns the exit code. If a part cannot start, stops the others and raises ``RostraError``."""
         asyncio.get_running_loop().set_exception_handler(report_unowned)
+        let_threads_interrupt_slices()
         try:
             await self._start()
             on_started()

@@ -5,19 +5,22 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
+import sys
 from collections.abc import Iterator, Mapping
 
 import pytest
 
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process, report_unowned
+from rostra.common.rpc.time_slices import SLICE_S
 from rostra.errors import RostraError
 
 
 @pytest.fixture(autouse=True)
 def _garbage_collection() -> Iterator[None]:
-    """A process sets the collector up for a long life; a test gives it back."""
-    before = gc.get_threshold()
+    """A process sets the interpreter up for a long life; a test gives it back."""
+    before, interval_s = gc.get_threshold(), sys.getswitchinterval()
     yield
+    sys.setswitchinterval(interval_s)
     gc.set_threshold(*before)
     gc.unfreeze()
 
@@ -61,6 +64,13 @@ async def test_roles_start_in_order_and_stop_in_reverse() -> None:
     code = await process.run(on_started=lambda: asyncio.get_running_loop().call_soon(process.end))
     assert code == EXIT_OK
     assert story == ["start a", "start b", "start door", "stop door", "end b", "stop b", "end a", "stop a"]
+
+
+async def test_threads_can_demand_the_interpreter_within_a_slice() -> None:
+    sys.setswitchinterval(0.005)
+    process = Process([Story("a", [])], [])
+    await process.run(on_started=lambda: asyncio.get_running_loop().call_soon(process.end))
+    assert sys.getswitchinterval() < SLICE_S
 
 
 async def test_those_that_face_clients_end_before_the_port_between_servers() -> None:

@@ -30,5 +30,6 @@
 ``hold_time``           how long a request waits for a leader
 ``stream_tasks``        tasks that run beside the generator of a stream
 ``time_slices``         shares out the turns of the event loop: long work in slices, and a limit on short steps
+``wake_ups``            keeps gRPC going while those turns are long
 ``until_first_ends``    runs the tasks of a stream until the first of them ends
 """

@@ -14,6 +14,7 @@ Steps that are short, but come in thousands, pass a ``TurnLimit`` instead.
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextvars import Context, copy_context
@@ -36,6 +37,15 @@ OVERRUN_S: Final = 0.02
 MAX_REST_S: Final = 1.0
 
 _numbers: Final = count(1)
+
+
+def let_threads_interrupt_slices() -> None:
+    """Gives other threads, such as the one that writes the log, their turn during long work. Call it once, when the process starts.
+
+    A thread demands the interpreter's lock only after it has waited for a whole switch interval, by default 5 ms. The event loop releases
+    the lock for an instant after each slice, which starts that wait anew. So the interval must be shorter than a slice.
+    """
+    sys.setswitchinterval(SLICE_S / 2)
 
 
 class TimeSlice:

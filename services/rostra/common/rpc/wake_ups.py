@@ -1,0 +1,43 @@
+"""Keeps gRPC going while the event loop is busy (docs/design/gateway.md#the-order-of-long-work).
+
+For each finished operation, a thread of ``grpc.aio`` writes one byte to a socket. Its callback reads one byte, and the loop calls it once
+in each turn. So with more operations than turns, the socket is full after about 280 bytes. Linux lets the thread go on only when three
+quarters of them are read. For those 200 turns, no call of the process makes progress, and a leader loses its lease.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import select
+import socket
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+MAX_IN_TURN: Final = 1024
+"""More bytes than the socket holds. The limit ends the turn if the thread keeps writing."""
+
+
+def take_all_wake_ups(loop: asyncio.AbstractEventLoop) -> None:
+    """Makes the loop call gRPC's callback until its socket is empty. Call it before the first use of gRPC on this loop."""
+    add_reader = loop.add_reader
+
+    def add_eager_reader(file: Any, callback: Callable[..., object], *args: object) -> None:
+        if isinstance(callback, partial) and str(getattr(callback.func, "__module__", "")).startswith("grpc."):
+            callback = _until_empty(file, callback)
+        add_reader(file, callback, *args)
+
+    setattr(loop, "add_reader", add_eager_reader)
+
+
+def _until_empty(file: socket.socket, callback: Callable[..., object]) -> Callable[..., None]:
+    readable = select.poll()
+    readable.register(file, select.POLLIN)
+
+    def take_all(*args: object) -> None:
+        for _ in range(MAX_IN_TURN):
+            callback(*args)
+            if readable.poll(0) != [(file.fileno(), select.POLLIN)]:  # also if the callback has closed the socket
+                return
+
+    return take_all
