@@ -51,6 +51,9 @@ class Channel:
     def unary_unary(self, path: str, **options: Any) -> None:
         """Only a hub in the server's process makes single calls."""
 
+    def unary_stream(self, path: str, **options: Any) -> None:
+        """No hub reads a large list."""
+
     def stream_stream(self, path: str, **options: Any) -> Callable[[], Call]:
         return partial(self._call, is_watch=path.endswith("/Watch"))
 
