@@ -133,7 +133,7 @@ class Run:
         yield from ((case.name, case.unit, partial(compare, case)) for case in last)
 
     def keep(self, row: Row) -> None:
-        ours, peers = ([round(value, 2) for value in own] for own in (row.ours, row.peers))
+        ours, peers = ([round(float(value), 2) for value in own] for own in (row.ours, row.peers))
         turn_ms = row.turn_ms and round(row.turn_ms, 1)
         row = pages.with_target(self.name, msgspec.structs.replace(row, ours=ours, peers=peers, turn_ms=turn_ms))
         self.part.add(row)

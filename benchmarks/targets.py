@@ -39,12 +39,12 @@ LIMITS: Final[Mapping[str, Mapping[str, float]]] = {
     GUARDED: {},
     LARGE: {
         "a small read during a backup, to one without": 2.0,
-        "reads that fail during a backup": 0,
-        "reads that fail during a restore": 0,
-        "lists that are not answered": 0,
+        "reads that fail during a backup": 0.0,
+        "reads that fail during a restore": 0.0,
+        "lists that are not answered": 0.0,
         LONGEST_TURN: 150.0,
-        "three servers: elections": 0,
-        "three servers: requests that fail": 0,
+        "three servers: elections": 0.0,
+        "three servers: requests that fail": 0.0,
     },
 }
 """The highest values of rostra's own figures. A run fails if it is above a limit of 0."""
