@@ -1,6 +1,7 @@
 """The source of containers: follows a Docker or Podman engine, and only reads from it.
 
 Each event and each list says which containers to inspect, and the inspection has the last word. So the next list makes up for a lost event.
+The end of a container needs no inspection: a Docker that shuts down closes its socket first, and then reports on the open streams.
 """
 
 from __future__ import annotations
@@ -15,10 +16,13 @@ import msgspec
 from msgspec.structs import replace
 
 from rostra.common.http_exchange import ExchangeError, Tail
+from rostra.common.model.catalog import HealthStatus
 from rostra.local.checks.dialing import DialError, reason
 from rostra.local.checks.docker_engine import DockerEngine, Lines
+from rostra.local.records import STATED
 from rostra.local.sources.container_answers import Container, Event
 from rostra.local.sources.container_instances import ALIVE, Rules, group_of
+from rostra.local.sources.container_reach import closed_instances, has_address, with_closed, without_ports_of_machine
 from rostra.local.sources.feed import Group, Receiver, doubted
 
 LIST_S: Final = 30.0
@@ -29,11 +33,14 @@ AGAIN_S: Final = 1.0
 SUBSCRIBE_S: Final = 0.25
 """Time for the engine to begin the stream of events before the first list. Podman does not confirm it before its first event."""
 RECONNECT_S: Final = 1.0
+PROBE_S: Final = 10.0
+"""While the engine does not answer, the ports of the instances are tried at this interval."""
 AT_ONCE: Final = 8
 """Most inspections at the same time. One container that hangs in the engine delays no other."""
 MAX_ANSWER_BYTES: Final = 1 << 20
 """Of an inspection or an event. A usual inspection has 5 KiB."""
 
+_FAILURES: Final = (DialError, ExchangeError, OSError)
 _EVENTS: Final = "/events?filters=" + quote('{"type":["container","network"]}')
 _WITHOUT_EFFECT: Final = ("exec", "attach", "detach", "resize", "top", "archive", "copy", "create", "init", "mount", "unmount", "sync")
 _ID: Final = re.compile(r"[0-9a-f]{64}")
@@ -50,54 +57,139 @@ class Containers:
         self.token = token
         self._engine = engine
         self._rules = rules
-        self._groups: dict[str, Group] = {}
 
     async def run(self, receiver: Receiver) -> None:
+        known = _Known(self._rules.address, receiver)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(known.probe_in_silence(), name="containers: ports")
+            while True:
+                try:
+                    await _Connection(self._engine, self._rules, known).run()
+                except* _FAILURES as errors:
+                    known.fail(errors.exceptions[0])
+                await asyncio.sleep(RECONNECT_S)
+
+
+class _Known:
+    """What is known of the containers, across connections. Passes it to the receiver."""
+
+    def __init__(self, node_address: str, receiver: Receiver) -> None:
+        self.groups: dict[str, Group] = {}
+        """Every living container by ID, also those without instances."""
+        self.containers: dict[str, Container] = {}
+        """The last successful inspection of each."""
+        self._node_address = node_address
+        self._receiver = receiver
+        self._owner: tuple[str, Container] | None = None
+        """The container that has the node's address, with its ID. Then the agent runs in a container, without the host's network."""
+        self._is_silent = asyncio.Event()
+        self._closed: set[str] = set()
+        """IDs of the instances whose port was closed at the last try in this silence."""
+
+    def keep(self, container_id: str, container: Container) -> None:
+        self.containers[container_id] = container
+        if has_address(container, self._node_address):
+            self._owner = container_id, container
+
+    def deliver(self) -> None:
+        self._is_silent.clear()
+        self._closed.clear()
+        self._receiver.deliver(self._wanted())
+
+    def fail(self, error: Exception) -> None:
+        why = "timed out" if isinstance(error, TimeoutError) else reason(error)
+        self._receiver.fail(f"The container engine does not answer: {why}.")
+        self._is_silent.set()
+
+    def amend(self) -> None:
+        self._receiver.amend(with_closed(group, self._closed) for group in self._wanted())
+
+    async def probe_in_silence(self) -> None:
+        """Runs until it is cancelled. An engine that has crashed reports the end of no container."""
         while True:
-            try:
-                async with asyncio.TaskGroup() as tasks:
-                    await _Connection(self._engine, self._rules, self._groups, receiver, tasks).run()
-            except* (DialError, ExchangeError, OSError) as errors:
-                first = errors.exceptions[0]
-                why = "timed out" if isinstance(first, TimeoutError) else reason(first)
-                receiver.fail(f"The container engine does not answer: {why}.")
-            await asyncio.sleep(RECONNECT_S)
+            await self._is_silent.wait()
+            await asyncio.sleep(PROBE_S)
+            if not self._is_silent.is_set():
+                continue
+            closed = await closed_instances(self._wanted(), self._node_address)
+            if self._is_silent.is_set():
+                self._closed = closed
+                self.amend()
+
+    def _wanted(self) -> list[Group]:
+        return [self._reachable(container_id, group) for container_id, group in self.groups.items() if group.services or group.problem]
+
+    def _reachable(self, container_id: str, group: Group) -> Group:
+        if self._owner is None or not group.services:
+            return group
+        owner_id, owner = self._owner
+        shares_network = container_id == owner_id or self.containers[container_id].host_config.network_mode == f"container:{owner_id}"
+        return without_ports_of_machine(group, self._node_address, owner, shares_network=shares_network)
 
 
 class _Connection:
-    """Lasts as long as one stream of events. ``groups`` has every living container by ID, also those without instances."""
+    """Lasts as long as one stream of events."""
 
-    def __init__(self, engine: DockerEngine, rules: Rules, groups: dict[str, Group], receiver: Receiver, tasks: asyncio.TaskGroup) -> None:
+    def __init__(self, engine: DockerEngine, rules: Rules, known: _Known) -> None:
         self._engine = engine
         self._rules = rules
-        self._groups = groups
-        self._receiver = receiver
-        self._tasks = tasks
+        self._known = known
+        self._groups = known.groups
+        self._tasks = asyncio.TaskGroup()
+        self._has_failed = False
+        """A request has failed. From then on, only events count."""
         self._slots = asyncio.Semaphore(AT_ONCE)
         self._named: dict[str, asyncio.Event] = {}
         """The containers that are being inspected. The event is set when an event of the engine names one."""
-        self._unsure = set(groups)
+        self._unsure = set(known.groups)
         """The next list causes their inspection: the last one has failed, or events may have been lost."""
         self._awaited: set[str] | None = None
         """The containers of the first list that are not inspected yet."""
         self._signals: dict[str, set[str]] = {}
+        self._died: set[str] = set()
+        """The containers that have died since their present inspection began. Its answer may be older than that."""
 
     async def run(self) -> None:
-        self._tasks.create_task(self._read_events(), name="containers: events")
-        await asyncio.sleep(SUBSCRIBE_S)
+        """Raises one of ``_FAILURES`` in a group: when the stream ends, or when the engine answers again after a failed request."""
+        async with self._tasks:
+            self._tasks.create_task(self._read_events(), name="containers: events")
+            await asyncio.sleep(SUBSCRIBE_S)
+            while True:
+                try:
+                    ids = await self._list()
+                except _FAILURES as error:
+                    self._fail(error)
+                    return  # the group waits for the other tasks
+                due = (ids ^ self._groups.keys()) | self._unsure
+                for container_id in due:
+                    self._look_at(container_id)
+                if self._awaited is None:
+                    self._awaited = due
+                    self._deliver()
+                await asyncio.sleep(LIST_S)
+
+    async def _list(self) -> set[str]:
+        ids = _Ids()
+        async with asyncio.timeout(LIST_S):
+            response = await self._engine.get("/containers/json", ids)
+        if response.status != 200 or not response.is_complete or not ids.is_list:
+            raise ExchangeError(f"no complete list of containers, with status {response.status}")
+        return ids.found
+
+    def _fail(self, error: Exception) -> None:
+        if not self._has_failed:
+            self._has_failed = True
+            self._known.fail(error)
+            self._tasks.create_task(self._raise_when_back(error), name="containers: waiting for the engine")
+
+    async def _raise_when_back(self, error: Exception) -> None:
+        """The stream may have died without notice, so an engine that answers again gets a new connection."""
         while True:
-            ids = _Ids()
-            async with asyncio.timeout(LIST_S):
-                response = await self._engine.get("/containers/json", ids)
-            if response.status != 200 or not response.is_complete or not ids.is_list:
-                raise ExchangeError(f"no complete list of containers, with status {response.status}")
-            due = (ids.found ^ self._groups.keys()) | self._unsure
-            for container_id in due:
-                self._look_at(container_id)
-            if self._awaited is None:
-                self._awaited = due
-                self._deliver()
-            await asyncio.sleep(LIST_S)
+            await asyncio.sleep(RECONNECT_S)
+            with contextlib.suppress(*_FAILURES):
+                await self._list()
+                break
+        raise error
 
     async def _read_events(self) -> None:
         response = await self._engine.get(_EVENTS, Lines(self._take_event, MAX_ANSWER_BYTES))
@@ -116,9 +208,14 @@ class _Connection:
             return
         if event.action == "kill" and "signal" in attributes:  # no inspection shows that Docker is stopping a container
             self._signals.setdefault(container_id, set()).add(attributes["signal"][:16])
+            if container_id in self._known.containers:
+                group = self._group(container_id)
+                if _is_critical(group):  # another signal must not end the doubt about a container
+                    self._note(container_id, group)
         elif event.action in ("die", "start"):
             self._signals.pop(container_id, None)
-        if event.action == "die" and container_id in self._groups:  # an inspection may wait until the engine has cleaned up
+        if event.action == "die":  # an inspection may wait until the engine has cleaned up
+            self._died.add(container_id)
             self._note(container_id, None)
         self._look_at(container_id).set()
 
@@ -134,7 +231,13 @@ class _Connection:
             async with self._slots:
                 was_named = named.is_set()
                 named.clear()
-                self._note(container_id, await self._inspect(container_id))
+                self._died.discard(container_id)
+                try:
+                    group = await self._inspect(container_id)
+                except _FAILURES as error:
+                    self._fail(error)
+                else:
+                    self._note(container_id, None if container_id in self._died else group)
             if not was_named and not named.is_set():
                 del self._named[container_id]
                 return
@@ -145,29 +248,40 @@ class _Connection:
     async def _inspect(self, container_id: str) -> Group | None:
         """Returns None if the container has ended."""
         self._unsure.discard(container_id)
-        before, tail = self._groups.get(container_id) or Group(f"container {container_id[:12]}"), Tail(MAX_ANSWER_BYTES)
+        tail = Tail(MAX_ANSWER_BYTES)
         try:
             async with asyncio.timeout(INSPECT_S):
                 response = await self._engine.get(f"/containers/{container_id}/json", tail, limit=MAX_ANSWER_BYTES)
             if response.status == 404:
                 return None
             if tail.total > MAX_ANSWER_BYTES:
-                return Group(before.name, problem=f"its labels and settings have more than {MAX_ANSWER_BYTES} bytes")
+                return Group(self._last(container_id).name, problem=f"its labels and settings have more than {MAX_ANSWER_BYTES} bytes")
             if response.status == 200:
                 container = msgspec.json.decode(tail.data, type=Container)
-                return group_of(container, self._rules, self._signals.get(container_id, ())) if container.state.status in ALIVE else None
+                if container.state.status not in ALIVE:
+                    return None
+                self._known.keep(container_id, container)
+                return self._group(container_id)
             why = f"status {response.status}"
         except TimeoutError:
             why = "timed out"
         except (ValueError, msgspec.DecodeError, RecursionError) as error:
             why = str(error)
         self._unsure.add(container_id)
-        return replace(doubted(before, f"The engine cannot inspect the container: {why}."), problem=f"the engine cannot inspect it: {why}")
+        group = doubted(self._last(container_id), f"The engine cannot inspect the container: {why}.")
+        return replace(group, problem=f"the engine cannot inspect it: {why}")
+
+    def _group(self, container_id: str) -> Group:
+        return group_of(self._known.containers[container_id], self._rules, self._signals.get(container_id, ()))
+
+    def _last(self, container_id: str) -> Group:
+        return self._groups.get(container_id) or Group(f"container {container_id[:12]}")
 
     def _note(self, container_id: str, group: Group | None) -> None:
         is_news = group != self._groups.get(container_id)
         if group is None:
             self._groups.pop(container_id, None)
+            self._known.containers.pop(container_id, None)
             self._signals.pop(container_id, None)
         elif is_news:
             self._groups.pop(container_id, None)  # if two have one name for a moment, the later one counts
@@ -179,8 +293,14 @@ class _Connection:
             self._deliver()
 
     def _deliver(self) -> None:
-        if self._awaited is not None and not self._awaited:
-            self._receiver.deliver(group for group in self._groups.values() if group.services or group.problem)
+        if self._has_failed:
+            self._known.amend()
+        elif self._awaited is not None and not self._awaited:
+            self._known.deliver()
+
+
+def _is_critical(group: Group) -> bool:
+    return any(check.type == STATED and check.status is HealthStatus.CRITICAL for _, checks in group.services for check in checks)
 
 
 class _Ids(Tail):

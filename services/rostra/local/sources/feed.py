@@ -55,13 +55,16 @@ def stated_check(check_id: str, name: str, status: HealthStatus, output: str) ->
 
 
 class Receiver(Protocol):
-    """What a source calls. Neither method waits or raises."""
+    """What a source calls. No method waits or raises."""
 
     def deliver(self, groups: Iterable[Group]) -> None:
         """Replaces all groups, and ends a silence. A group that is the same object as before costs almost nothing."""
 
     def fail(self, reason: str) -> None:
         """Begins or continues a silence, which lasts until the next ``deliver``. ``reason`` is a sentence that names what was asked."""
+
+    def amend(self, groups: Iterable[Group]) -> None:
+        """Replaces all groups by what the source has learned in a silence, which goes on. No effect before the first ``deliver``."""
 
 
 class Source(Protocol):
@@ -108,6 +111,11 @@ class Feed:
             log.warning("source does not answer", extra={"source": self._source.name, "reason": self._silence})
             self._patient_until = min(self._patient_until, asyncio.get_running_loop().time() + PATIENCE_S)
         if self._silence != before:
+            self._news.set()
+
+    def amend(self, groups: Iterable[Group]) -> None:
+        if self._wanted is not None:
+            self._wanted = {group.name: group for group in groups}
             self._news.set()
 
     def files_changed(self) -> None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Iterable
+import socket
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from pathlib import Path
 
 import pytest
@@ -12,12 +13,14 @@ import pytest
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker_engine import DockerEngine
 from rostra.local.sources.container_instances import Rules
-from rostra.local.sources.containers import AGAIN_S, INSPECT_S, LIST_S, RECONNECT_S, Containers
+from rostra.local.sources.containers import AGAIN_S, INSPECT_S, LIST_S, PROBE_S, RECONNECT_S, Containers
 from rostra.local.sources.feed import Group
 from tests.support.virtual_time import skip
 from tests.support.waiting import until
 
 from .recorded_engine import RecordedEngine, id_of
+
+RULES = Rules("n1", "127.0.0.1")
 
 
 class Seen:
@@ -28,10 +31,13 @@ class Seen:
         self.failure = ""
 
     def deliver(self, groups: Iterable[Group]) -> None:
+        self.amend(groups)
+        self.failure = ""
+
+    def amend(self, groups: Iterable[Group]) -> None:
         self.lists.append(
             {each.name.split()[1]: each.services[0][1][-1].status.value if each.services else each.problem for each in groups}
         )
-        self.failure = ""
 
     def fail(self, reason: str) -> None:
         self.failure = reason
@@ -41,10 +47,10 @@ class Seen:
 
 
 @contextlib.asynccontextmanager
-async def following(engine: RecordedEngine, folder: Path) -> AsyncIterator[Seen]:
+async def following(engine: RecordedEngine, folder: Path, rules: Rules = RULES) -> AsyncIterator[Seen]:
     seen, path = Seen(), folder / "engine"
     async with engine.serving(path):
-        task = asyncio.create_task(Containers(DockerEngine({"DOCKER_HOST": f"unix://{path}"}, Dialer()), Rules("n1", "10.0.0.1")).run(seen))
+        task = asyncio.create_task(Containers(DockerEngine({"DOCKER_HOST": f"unix://{path}"}, Dialer()), rules).run(seen))
         try:
             await until(lambda: bool(seen.lists or seen.failure) and bool(engine.streams or seen.failure))
             yield seen
@@ -62,10 +68,19 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def engine() -> RecordedEngine:
+def ports() -> Iterator[dict[str, socket.socket]]:
+    """The published port of each container. It is closed until the test calls ``listen``."""
+    with socket.socket() as a, socket.socket() as b:
+        a.bind((RULES.address, 0))
+        b.bind((RULES.address, 0))
+        yield {"a": a, "b": b}
+
+
+@pytest.fixture
+def engine(ports: dict[str, socket.socket]) -> RecordedEngine:
     engine = RecordedEngine()
-    engine.add("a")
-    engine.add("b")
+    for name, port in ports.items():
+        engine.add(name)["NetworkSettings"]["Ports"] = {"80/tcp": [{"HostPort": str(port.getsockname()[1])}]}
     return engine
 
 
@@ -159,3 +174,69 @@ async def test_a_refused_list_is_a_silence_and_no_empty_list(engine: RecordedEng
     engine.statuses["/containers/json"] = 403
     async with following(engine, folder) as seen:
         assert (seen.lists, seen.failure) == ([], "The container engine does not answer: no complete list of containers, with status 403.")
+
+
+async def test_a_docker_that_has_closed_its_socket_is_heard_to_the_end(
+    engine: RecordedEngine, folder: Path, ports: dict[str, socket.socket]
+) -> None:
+    for port in ports.values():
+        port.listen()
+    async with following(engine, folder) as seen:
+        (folder / "engine").unlink()
+        engine.announce("kill", "a", signal="15")
+        await until(lambda: bool(seen.failure))
+        assert seen.lists[-1] == {"a": "critical", "b": "passing"}
+        await skip(LIST_S)
+        engine.announce("die", "a")
+        engine.announce("kill", "b", signal="15")
+        await until(seen.has(b="critical"))
+        engine.announce("die", "b")
+        await until(seen.has())
+        assert "dial unix" in seen.failure
+
+
+@pytest.mark.parametrize("status", [200, 500])
+async def test_a_late_inspection_does_not_bring_back_a_dead_container(engine: RecordedEngine, folder: Path, status: int) -> None:
+    async with following(engine, folder) as seen:
+        engine.statuses[f"/containers/{id_of('a')}/json"] = status
+        engine.asked.clear()
+        engine.may_answer.clear()
+        engine.announce("kill", "a", signal="15")
+        await until(lambda: bool(engine.asked))
+        (folder / "engine").unlink()
+        engine.announce("die", "a")
+        await until(seen.has(b="passing"))
+        engine.may_answer.set()
+        await until(lambda: bool(seen.failure))
+        assert "a" not in seen.lists[-1]
+
+
+async def test_in_a_silence_a_closed_port_is_critical_until_the_engine_is_back(
+    engine: RecordedEngine, folder: Path, ports: dict[str, socket.socket]
+) -> None:
+    ports["b"].listen()
+    engine.add("udp")["NetworkSettings"]["Ports"] = {"80/udp": [{"HostPort": str(ports["a"].getsockname()[1])}]}
+    async with following(engine, folder) as seen:
+        (folder / "engine").rename(folder / "away")
+        engine.announce("health_status", "a")
+        await until(lambda: bool(seen.failure))
+        await skip(PROBE_S)
+        await until(seen.has(a="critical", b="passing", udp="passing"))
+        assert seen.failure
+        (folder / "away").rename(folder / "engine")
+        await until(seen.has(a="passing", b="passing", udp="passing"))
+        assert not seen.failure
+
+
+@pytest.mark.parametrize(("network", "registered"), [("", {"bound"}), ("shop", {"agent", "published", "bound"})])
+async def test_an_agent_in_a_container_does_not_take_its_address_for_the_machines(folder: Path, network: str, registered: set[str]) -> None:
+    engine = RecordedEngine()
+    engine.add("host")["HostConfig"]["NetworkMode"] = "host"
+    for number, name in enumerate(("published", "bound", "agent"), start=1):
+        engine.add(name)["NetworkSettings"]["Networks"] = {"shop": {"IPAddress": f"192.0.2.{number}"}}
+    engine.containers[id_of("bound")]["NetworkSettings"]["Ports"]["80/tcp"][0]["HostIp"] = "192.0.2.99"
+    async with following(engine, folder, Rules("n1", "192.0.2.3", network=network)) as seen:
+        [found] = seen.lists
+        assert {name for name, status in found.items() if status == "passing"} == registered
+        assert found["host"].startswith("the agent needs network_mode: host")
+        assert found["host"].endswith("192.0.2.3 is not the machine's, but that of the container agent")

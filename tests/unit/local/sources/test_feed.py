@@ -234,6 +234,22 @@ async def test_a_silent_source_keeps_its_instances_and_after_a_minute_they_are_w
 
 
 @in_virtual_time
+async def test_what_a_source_learns_in_a_silence_is_no_first_list_and_does_not_end_the_silence() -> None:
+    async with living() as life:
+        life.feed.amend([box("a")])
+        await asyncio.sleep(1)
+        assert life.in_catalog == []
+        await life.deliver(box("a"), box("b"))
+        life.feed.fail("The engine is off.")
+        await asyncio.sleep(58)
+        life.feed.amend([box("a")])
+        await asyncio.sleep(1)
+        assert life.statuses == {"box:a": PASSING}
+        await asyncio.sleep(2)
+        assert (life.statuses, present()) == ({"box:a": WARNING}, {"source_silent": "The engine is off."})
+
+
+@in_virtual_time
 async def test_a_source_that_raises_is_started_again() -> None:
     async with living() as life:
         life.source.fault = KeyError("Id")

@@ -170,6 +170,9 @@ class World(Api):
     def fail(self, reason: str) -> None:
         self.heard.append(reason)
 
+    def amend(self, groups: Iterable[Group]) -> None:
+        raise AssertionError("nothing is learned about pods in a silence")
+
     async def send(self, path: str, *events: object) -> list[list[str] | str]:
         """Returns what the receiver hears after the events."""
         self.heard.clear()
