@@ -263,7 +263,7 @@ class _Agent:
 
     def _listen_to_signals(self, control: Control) -> None:
         join = self._loaded.settings.join
-
+        kubernetes = self._loaded.settings.kubernetes
         is_agent = self._role is None
 
         async def stop() -> None:
@@ -274,8 +274,15 @@ class _Agent:
             self._manager.stopping()
             await control.leave(is_for_all=False)
 
+        async def stop_pod() -> None:
+            """Each process of the pod asks, so that all roles serve until the server has left Raft."""
+            from rostra.common.kubernetes.stateful_set import is_scaled_away
+
+            is_for_good = await is_scaled_away(kubernetes.kubeconfig, kubernetes.stateful_set, control.identity.name)
+            await (leave() if is_for_good else stop())
+
         interrupt = leave if is_agent and not join.skip_leave_on_interrupt else stop
-        terminate = leave if is_agent and join.leave_on_terminate else stop
+        terminate = leave if is_agent and join.leave_on_terminate else stop_pod if kubernetes.stateful_set else stop
         on_signals(interrupt, terminate, lambda: self._tasks.add(asyncio.ensure_future(self._reload_and_log())), log_metrics, self._tasks)
 
     def _stamps(self) -> Stamps:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from rostra.agent.config import load
 from rostra.agent.control import Control
 from rostra.agent.departure import hand_over, leave_raft
 from rostra.agent.node.node import Node
@@ -100,3 +101,9 @@ async def test_who_is_told_to_go_ends_whatever_goes_wrong(how: str) -> None:
         await (control.stop() if how == "stop" else control.leave())
     async with asyncio.timeout(10):
         await ended.wait()
+
+
+@pytest.mark.parametrize(("stateful_set", "node"), [("servers", "servers-0"), ("a/servers", "servers-x"), ("a/servers", "other-0")])
+def test_a_stateful_set_that_cannot_have_this_node_is_refused(stateful_set: str, node: str) -> None:
+    with pytest.raises(RostraError, match=r"kubernetes\.stateful_set: "):
+        load(["-dev", f"-node={node}"], {"ROSTRA_KUBERNETES_STATEFUL_SET": stateful_set})

@@ -64,11 +64,20 @@ def is_servers_name(name: str, names: CertificateNames) -> bool:
 
 
 def certify_member(
-    secrets: Heritage, kind: str, names: CertificateNames, node: str, key: bytes, address: str, lifetime: timedelta, now: datetime
+    secrets: Heritage,
+    kind: str,
+    names: CertificateNames,
+    node: str,
+    key: bytes,
+    address: str,
+    lifetime: timedelta,
+    now: datetime,
+    further_names: Sequence[str] = (),
 ) -> bytes:
     """The certificate of an admitted ``server`` or ``client`` with this public key, and the bridges. It also serves for HTTPS."""
     own = f"{node.lower()}.node.{names.server.split('.', 2)[2]}"
     hosts = [names.server if kind == "server" else names.client, "localhost", *([] if is_servers_name(own, names) else [own])]
+    hosts += further_names
     addresses = dict.fromkeys(("127.0.0.1", "::1"))
     with suppress(ValueError):
         addresses[str(ipaddress.ip_address(address.partition("%")[0]))] = None
@@ -124,7 +133,8 @@ class NodeKeys:
         _keep(self.folder.authority_key, secrets.authority_key.encode())
         _keep(self.folder.authority, "".join(secrets.trusted).encode())
         node = self._settings.identity.node_name
-        chain = certify_member(secrets, "server", names, node, self.public_key(), address, self.lifetime, self.date())
+        further_names = self._settings.admission.certificate_names
+        chain = certify_member(secrets, "server", names, node, self.public_key(), address, self.lifetime, self.date(), further_names)
         if not is_due and file.exists() and has_same_terms(file.read_bytes(), chain):
             return False
         replace_file(file, chain)

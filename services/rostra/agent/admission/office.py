@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import re
 from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec.structs import replace
@@ -12,6 +11,7 @@ from prometheus_client import Counter
 from rostra.agent.admission.exchange import Admit, Answer, Renew, Request, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys, certify_member, is_servers_name
 from rostra.agent.admission.proof import is_signed
+from rostra.agent.config.admission import HOST_NAME
 from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.model.access import Membership
@@ -31,7 +31,6 @@ log = logging.getLogger("rostra.agent")
 MAX_FAILURES: Final = 30
 FAILURES_PER_S: Final = 2.0
 """Refused requests from one address: so many at once, and then at this rate."""
-_HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
 
 _REQUESTS: Final = Counter("rostra_admission_requests", "Requests to admit a node or to renew its certificate", ["kind", "outcome"])
 
@@ -130,7 +129,7 @@ class Office:
     async def _auto_encrypt(self, request: Renew) -> Answer:
         await self._catalog.check_renewal(request.node, request.token)
         for name in request.names:
-            if not _HOST_NAME.fullmatch(name.lower()) or is_servers_name(name, self._names):
+            if not HOST_NAME.fullmatch(name.lower()) or is_servers_name(name, self._names):
                 raise BadRequest(f"auto_encrypt.dns_san: {name[:255]!r} is no host name, or could be taken for a server's", field="dns_san")
         authority, public = self._keys.authority(), read_public_key(request.key.encode())
         names, addresses = [self._names.client, "localhost", *request.names], ["127.0.0.1", "::1", *request.addresses]

@@ -7,6 +7,7 @@ The data folder of an admitted node decides, with or without the flags. So a res
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Mapping, Sequence
 from ipaddress import ip_address
 from pathlib import Path
@@ -26,6 +27,8 @@ from rostra.errors import BadRequest, RostraError
 
 ORIGIN: Final = "admission"
 AGENTS: Final = "tls.internal_rpc"
+HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
+"""A DNS name for a certificate, in lower case."""
 PIPE_IS_FOR_BACKUP: Final = "a pipe can bring only a backup. The agent reads cluster.json more than once, so save it as a file"
 NO_INIT_ON_ETCD: Final = "init is not for a log on etcd: run rostra init, and start every server with -init-from cluster.json"
 
@@ -43,6 +46,9 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     asked = [path for path in ("init" if values["init"] else "init_from", "invite", "invite_file") if values[path]]
     if len(asked) > 1:
         diagnostics.problem(merged.origin(asked[1]), f"{asked[1]} contradicts {asked[0]}: leave one of them out")
+    for name in values["certificate_names"]:
+        if not (name.isascii() and HOST_NAME.fullmatch(name.lower())):
+            diagnostics.problem(merged.origin("certificate_names"), f"certificate_names: {shown(name)} is not a DNS name")
     if is_dev or not values["data_dir"]:
         for path in (*asked, *(("auto_encrypt.tls",) if values["auto_encrypt.tls"] else ())):
             diagnostics.problem(merged.origin(path), f"{path} keeps a certificate in the data folder: add -data-dir, and leave -dev out")

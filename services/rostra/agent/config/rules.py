@@ -172,6 +172,11 @@ def check_look_ups(merged: Merged, diagnostics: Diagnostics) -> None:
 def settle_kubernetes(merged: Merged, diagnostics: Diagnostics) -> None:
     """The processes of an agent may share their settings, so those without the local role accept them silently."""
     values, origin = merged.values, merged.origin("kubernetes.enabled")
+    if text := values["kubernetes.stateful_set"]:
+        found = re.fullmatch(r"[a-z0-9-]+/([a-z0-9-]+)", text)
+        if found is None or not re.fullmatch(rf"{found[1]}-[0-9]{{1,9}}", values["node_name"]):
+            problem = f"kubernetes.stateful_set: {shown(text)} must be NAMESPACE/NAME, and the node's name must be NAME-NUMBER"
+            diagnostics.problem(merged.origin("kubernetes.stateful_set"), problem)
     if not values["kubernetes.enabled"]:
         return
     if values["leave_on_terminate"] is None:  # the pods outlive a restart of the agent, so their instances must too

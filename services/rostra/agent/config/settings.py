@@ -275,6 +275,7 @@ class Kubernetes(Group, frozen=True):
     node: str
     token: str
     kubeconfig: str
+    stateful_set: str
 
     def __repr__(self) -> str:
         return f"Kubernetes(enabled={self.enabled})"
@@ -440,6 +441,7 @@ class Admission(Group, frozen=True):
     """Also the content of ``invite_file``."""
     backup_key_file: str
     certificate_lifetime_s: float
+    certificate_names: tuple[str, ...]
     credential_lifetime_s: float
     dns_san: tuple[str, ...]
     ip_san: tuple[str, ...]

@@ -73,7 +73,9 @@ def build_doors(assembly: Assembly) -> list[ProcessDoor]:
         from rostra.agent.node.metrics_port import MetricsPort
 
         is_whole = all(map(wiring.is_here, ALL_ROLES if assembly.identity.server else CLIENT_ROLES))
-        doors.append(MetricsPort(settings.telemetry.metrics_addr, assembly.parts, assembly.control.node, may_share=not is_whole))
+        doors.append(
+            MetricsPort(settings.telemetry.metrics_addr, assembly.parts, assembly.control.node, assembly.engine, may_share=not is_whole)
+        )
     return doors
 
 

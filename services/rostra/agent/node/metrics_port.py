@@ -1,7 +1,8 @@
 """The metrics port. If processes of one node have the same ``metrics_addr``, the first one listens there and answers for the whole node.
 
 ``/metrics`` has the text format of Prometheus. ``/health/live`` answers 200 while the event loop runs; it does not depend on a leader.
-``/health/ready`` answers 200 if every role is ready, otherwise 503 with the names of the roles that are not.
+``/health/ready`` answers 200 if every role is ready, otherwise 503 with the names of the roles that are not. With ``?voter``, a process
+with consensus also needs its vote.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import errno
 import logging
 import os
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from prometheus_client import generate_latest
 
@@ -22,6 +23,9 @@ from rostra.common.model.processes import ProcessState
 from rostra.common.telemetry.consul_names import exposition
 from rostra.common.telemetry.metrics import TEXT_FORMAT
 from rostra.errors import AddressTaken, RostraError
+
+if TYPE_CHECKING:
+    from rostra.consensus.service.engine import Engine
 
 log = logging.getLogger("rostra.agent")
 
@@ -36,11 +40,12 @@ class MetricsPort:
 
     name = "metrics port"
 
-    def __init__(self, address: str, parts: Sequence[Role], node: Node, *, may_share: bool) -> None:
+    def __init__(self, address: str, parts: Sequence[Role], node: Node, engine: Engine | None, *, may_share: bool) -> None:
         self._address = address
         self._parts = tuple(parts)
         self._server: asyncio.Server | None = None
         self._node = node
+        self._engine = engine
         self._may_share = may_share
         self._waiting: asyncio.Task[None] | None = None
 
@@ -92,7 +97,7 @@ class MetricsPort:
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 head = await reader.readuntil(b"\r\n\r\n")
-                status, content_type, body = await self._answer(head.split(b" ", 2)[1].split(b"?")[0])
+                status, content_type, body = await self._answer(head.split(b" ", 2)[1])
                 headers = f"Content-Type: {content_type}\r\nContent-Length: {len(body)}\r\nConnection: close"
                 writer.write(f"HTTP/1.1 {status}\r\n{headers}\r\n\r\n".encode() + body)
                 await writer.drain()
@@ -101,7 +106,8 @@ class MetricsPort:
         finally:
             writer.close()
 
-    async def _answer(self, path: bytes) -> tuple[str, str, bytes]:
+    async def _answer(self, target: bytes) -> tuple[str, str, bytes]:
+        path, _, query = target.partition(b"?")
         match path:
             case b"/metrics":
                 return "200 OK", TEXT_FORMAT, await self.metrics()
@@ -110,6 +116,8 @@ class MetricsPort:
             case b"/health/ready":
                 if waiting := self.not_ready():
                     return "503 Service Unavailable", "text/plain", f"not ready: {', '.join(waiting)}\n".encode()
+                if query == b"voter" and self._engine is not None and self._engine.state in ("learner", "unconfigured"):
+                    return "503 Service Unavailable", "text/plain", b"not ready: this server has no vote\n"
                 return "200 OK", "text/plain", b"ready\n"
             case _:
                 return "404 Not Found", "text/plain", b"/metrics /health/live /health/ready\n"

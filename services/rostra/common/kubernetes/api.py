@@ -68,6 +68,10 @@ class Api:
         self._kubeconfig = kubeconfig
         self._kept: Access | None = None
 
+    async def read(self, path: str, kind: type[T], timeout_s: float) -> T:
+        """Returns one object."""
+        return _decoded(await self._get(path, {}, timeout_s), kind)
+
     async def pages(self, path: str, query: Mapping[str, str], kind: type[T]) -> AsyncIterator[tuple[Sequence[T], str]]:
         """Yields the items of each page, with the version of the list."""
         rest = ""

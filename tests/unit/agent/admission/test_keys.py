@@ -26,6 +26,7 @@ from rostra.agent.tls.material import utc_now
 from rostra.catalog.admission.steps import MAX_KEYS
 from rostra.common.model.admission import Heritage, fingerprint_of
 from rostra.common.model.members import Member, MemberStatus
+from rostra.errors import RostraError
 from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.verdicts import of_certificates
 
@@ -128,3 +129,17 @@ def test_a_server_mends_its_files_after_a_crash_between_them(tmp_path: Path) -> 
     assert keys.certify_server(NAMES, is_due=False)
     assert (keys.folder.authority.read_text(), keys.folder.authority_key.read_text()) == (new.authority + old.authority, new.authority_key)
     assert keys.folder.certificate.read_text().endswith(new.bridges[0])
+
+
+def test_a_server_gets_further_names_at_its_next_start(tmp_path: Path) -> None:
+    def keys(names: str) -> NodeKeys:
+        flags = ["-server", "-init", "-node=one", "-bind=127.0.0.1", f"-data-dir={tmp_path}"]
+        return NodeKeys(load(flags, {"ROSTRA_CERTIFICATE_NAMES": names}).settings)
+
+    (before := keys("")).keep_heritage(after_changes(0), NAMES)
+    assert keys("rostra,rostra.example").certify_server(NAMES, is_due=False)
+    extensions = x509.load_pem_x509_certificate(before.folder.certificate.read_bytes()).extensions
+    names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)
+    assert names == [NAMES.server, "localhost", "one.node.consul", "rostra", "rostra.example"]
+    with pytest.raises(RostraError, match=r"certificate_names: .* is not a DNS name"):
+        keys("https://rostra.example")

@@ -106,6 +106,7 @@ ON_ETCD = dict.fromkeys(("ca_file", "cert_file", "key_file", "user", "password_f
 SPECIAL: dict[str, Any] = {
     "backup.seal_to": "off",
     "credential_lifetime": "200h",
+    "kubernetes.stateful_set": "space/servers",
     "node_id": "0a0b0c0d-0000-4000-8000-000000000001",
     "node_meta": {"rack": "r1"},
     "service": {"name": "web"},
@@ -191,6 +192,8 @@ def outcome(key: Key, argv: list[str], machine: Machine, culprit: str) -> Suppor
         beside.append("-hcl=enable_agent_tls_for_checks = true")
     if key.path in ("backup.interval", "backup.keep", "backup.keep_daily"):
         beside.append("-backup-to=some")
+    if key.path == "kubernetes.stateful_set":
+        beside.append("-node=servers-0")
     if key.path == "audit.enabled":
         beside.append('-hcl=audit { sink "file" { path = "audit.json" } }')
     if key.path.startswith(("etcd.", "consensus_engine")):

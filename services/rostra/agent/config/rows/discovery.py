@@ -127,6 +127,8 @@ KUBERNETES = (
         "configuration files.", field="kubernetes.token", secret=True),
     Key(WORKS, "kubernetes.kubeconfig", STRING, "", "File that says how to reach Kubernetes; by default ~/.kube/config, and without "
         "that file the service account of the pod.", field="kubernetes.kubeconfig"),
+    Key(WORKS, "kubernetes.stateful_set", STRING, "", "NAMESPACE/NAME of this server's StatefulSet. On SIGTERM, the server leaves the "
+        "cluster if the replicas no longer include its pod. The node must have the pod's name.", field="kubernetes.stateful_set"),
 )  # fmt: skip
 
 QUERIES = (

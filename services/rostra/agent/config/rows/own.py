@@ -37,6 +37,8 @@ ADMISSION = (
     Key(WORKS, "invite_file", STRING, "", "File with the invitation.", flags=("invite-file",)),
     Key(WORKS, "certificate_lifetime", Kind.DURATION, 72 * 3600.0, "How long the certificates last that this server issues. Each is "
         "renewed after half of it.", field="admission.certificate_lifetime_s", minimum=10.0, maximum=3650 * 86400.0),
+    Key(WORKS, "certificate_names", Kind.STRINGS, (), "Further DNS names in the certificate of this server of a secure cluster, such as "
+        "that of a load balancer.", field="admission.certificate_names"),
     Key(WORKS, "credential_lifetime", Kind.DURATION, 30 * 86400.0, "The leader removes an admitted client that has not renewed its "
         "certificate for this long. At least twice certificate_lifetime; the default grows to that.",
         field="admission.credential_lifetime_s", minimum=20.0, maximum=36500 * 86400.0),
