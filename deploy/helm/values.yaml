@@ -14,13 +14,20 @@ security: init
 
 ui: true  # the web console, on the servers
 
+commonLabels: {}  # for all objects and pods
+clusterDomain: cluster.local  # that of Kubernetes, for the names in the servers' certificates
+ipv6: false  # set it if the first address of the pods and machines is an IPv6 address
+
 # Configuration for all agents: a map with the keys of a JSON file, or text in HCL. It overrides that of the chart.
 # It is stored in a ConfigMap, so keep secrets out of it.
 extraConfig: {}
 
 servers:
   replicas: 3  # each needs a machine of its own
+  # A stopping server reads the replicas from Kubernetes, and leaves Raft if its pod will not return. The chart makes a Role for that.
+  leaveOnScaleDown: true
   secret: rostra-servers
+  certificateNames: []  # with security: init, DNS names in their certificates beside those of the Services
   roles: false  # six containers in each pod, one for each role
   plainHTTP: false  # offer HTTP and gRPC without TLS to other pods, beside HTTPS
   hostNetwork: false  # use the machines' addresses, for agents that have no route to pods
@@ -42,6 +49,11 @@ servers:
   extraVolumes: []
   extraVolumeMounts: []
   podAnnotations: {}
+  podLabels: {}
+  extraEnv: []  # as "env" of a container
+  extraEnvFrom: []
+  podSecurityContext: {}  # replaces the chart's, which has the user and group 10001
+  containerSecurityContext: {}  # replaces the chart's, which has a read-only root and no capabilities
   priorityClassName: ""
   nodeSelector: {}
   tolerations: []
@@ -54,6 +66,7 @@ clients:
   dataPath: /var/lib/rostra  # the folder of the machine that keeps the agent's identity
   registerPods: false  # register the pods of Services with the label rostra-sync=true
   podsTokenSecret: rostra-pods  # for registerPods: its key "token" has a token that may write services
+  createPodsToken: false  # with security: init, a Job creates that token from a UUID that you have put there
   resources:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 512Mi}
@@ -61,6 +74,11 @@ clients:
   extraVolumes: []
   extraVolumeMounts: []
   podAnnotations: {}
+  podLabels: {}
+  extraEnv: []  # as "env" of a container
+  extraEnvFrom: []
+  podSecurityContext: {}  # replaces the chart's, which has the user and group 10001
+  containerSecurityContext: {}  # replaces the chart's, which has a read-only root and no capabilities
   priorityClassName: ""
   nodeSelector: {}
   tolerations:
@@ -74,8 +92,26 @@ backups:
   # servers.replicas=1, and backup.key in the Secret rostra-restore. When that server is ready, empty this value and add the others.
   restoreFrom: ""
 
-dns:
-  clusterIP: ""  # a fixed address for the Service rostra-dns
+service:  # the Service rostra, with the API and the console
+  type: ClusterIP  # with another type, it has no DNS port
+  annotations: {}
+
+dns:  # the Service rostra-dns, which answers without a token
+  type: ClusterIP
+  annotations: {}
+  clusterIP: ""  # a fixed address
+
+ingress:  # to the Service rostra: its port https, or http with servers.plainHTTP
+  enabled: false
+  className: ""
+  annotations: {}
+  hosts: []  # DNS names
+  tls: []  # as in an Ingress
+
+serviceMonitor:  # for the Prometheus Operator: all agents, as the job rostra-NAMESPACE
+  enabled: false
+  labels: {}
+  interval: ""
 
 networkPolicy:
   enabled: false

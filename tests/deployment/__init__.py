@@ -3,5 +3,6 @@
 ``install``        a script that installs the programs
 ``kubernetes``     the control plane, three nodes, and a machine outside
 ``scenes``         what an operator does with the chart, and what must then hold
+``changes``        scenes in which the servers change while programs write
 ``test_chart``     plays the scenes in order
 """

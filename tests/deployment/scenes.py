@@ -23,6 +23,8 @@ MANIFESTS: Final = "3bb9a2a:deploy/kubernetes"
 """Those of version 0.3, in Git."""
 SERVERS: Final = ["rostra-server-0", "rostra-server-1", "rostra-server-2"]
 SERVER_LABEL: Final = "app.kubernetes.io/component=server"
+LEFT: Final = 3
+"""The status of a member that has left."""
 START_S: Final = 300
 CHANGE_S: Final = 60
 
@@ -58,22 +60,23 @@ class Operator:
     def server_addresses(self) -> dict[str, str]:
         return {pod["metadata"]["name"]: pod["status"]["podIP"] for pod in self.server_pods()}
 
-    def cluster_id(self) -> str:
-        """Waits until the present pods are the three voters, and all members name one cluster."""
+    def cluster_id(self, servers: int = len(SERVERS)) -> str:
+        """Waits until the present pods are the voters, and all members name one cluster."""
 
         def agreed() -> str:
             voters = self.ask("GET", "/v1/operator/raft/configuration").raise_for_status().json()["Servers"]
             assert {each["Node"]: (each["Address"], each["Voter"]) for each in voters} == {
                 name: (f"{address}:8300", True) for name, address in self.server_addresses().items()
             }, voters
-            assert len(voters) == len(SERVERS), voters
+            assert len(voters) == servers, voters
             members = self.ask("GET", "/v1/agent/members").raise_for_status().json()
+            members = [each for each in members if each["Status"] != LEFT]
             assert {each["Name"] for each in members} >= {*SERVERS, *(node.name for node in self.cluster.nodes)}, members
             assert {each["Status"] for each in members} == {1}, members
             [name] = {each["Tags"]["cluster"] for each in members}
             return str(name)
 
-        return eventually(agreed, START_S, "one cluster with three voters")
+        return eventually(agreed, START_S, f"one cluster with {servers} voters")
 
     def put(self, key: str) -> None:
         """Writes the key through each node."""
@@ -97,7 +100,7 @@ class Operator:
         return sorted(line.split(None, 4)[4] for line in answer.splitlines() if line and not line.startswith(";"))
 
 
-def install(operator: Operator) -> None:
+def create_secrets(operator: Operator) -> None:
     operator.shell("""
         kubectl create namespace rostra
         kubectl label namespace rostra pod-security.kubernetes.io/enforce=privileged
@@ -105,6 +108,10 @@ def install(operator: Operator) -> None:
         kubectl -n rostra create secret generic rostra-servers --from-file secrets/cluster.json
         kubectl -n rostra create secret generic rostra-clients --from-file secrets/invite
     """)
+
+
+def install(operator: Operator) -> None:
+    create_secrets(operator)
     operator.helm("install")
     operator.cluster_id()
     operator.put("installed")

@@ -14,7 +14,7 @@ from tests.support.waiting import Stopwatch
 from ..interop.containers import image
 from ..interop.containers.podman import ENCLOSE, RUNC
 from ..interop.stack.isolation import in_namespaces, own_folder
-from . import scenes
+from . import changes, scenes
 from .kubernetes import PROGRAMS, Kubernetes
 
 pytestmark = pytest.mark.timeout(3600)
@@ -48,6 +48,15 @@ def test_a_closed_cluster_survives_losses_and_joins_pods_and_machines() -> None:
 @on_nodes
 def test_users_of_the_manifests_move_to_the_chart_with_their_volumes() -> None:
     play(scenes.the_released_manifests_run, scenes.the_chart_takes_them_over)
+
+
+@on_nodes
+def test_no_write_fails_while_the_servers_change() -> None:
+    play(
+        changes.plain_manifests_register_pods,
+        changes.the_servers_go_from_3_to_5_to_3_with_a_new_ca_and_a_lost_volume,
+        changes.the_servers_restart_and_go_to_1_and_back,
+    )
 
 
 def play(*in_order: Callable[[scenes.Operator], None]) -> None:

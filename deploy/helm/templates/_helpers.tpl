@@ -1,7 +1,31 @@
-{{/* The labels of a component. Selectors and claims cannot be changed, so these must stay as they are. */}}
-{{- define "rostra.labels" -}}
+{{/* After "helm upgrade --reuse-values", the values that version 0.4 lacked are missing. So the templates have their defaults too. */}}
+
+{{/* The labels that select a component. Selectors and claims cannot be changed, so these must stay as they are. */}}
+{{- define "rostra.selector" -}}
 app.kubernetes.io/name: rostra
 app.kubernetes.io/component: {{ . }}
+{{- end }}
+
+{{/* All labels of an object or a pod. Takes the root, the component, and further labels, if any. */}}
+{{- define "rostra.labels" -}}
+{{- $root := index . 0 }}
+{{- $labels := include "rostra.selector" (index . 1) | fromYaml }}
+{{- $_ := set $labels "app.kubernetes.io/managed-by" $root.Release.Service }}
+{{- $release := dict "app.kubernetes.io/instance" $root.Release.Name "app.kubernetes.io/version" $root.Chart.AppVersion }}
+{{- range concat (slice . 2) (list $root.Values.commonLabels $release) }}
+{{- $labels = merge $labels (default dict .) }}
+{{- end }}
+{{- toYaml $labels }}
+{{- end }}
+
+{{/* Not empty if a stopping server asks Kubernetes for the replicas. On etcd, it always leaves. */}}
+{{- define "rostra.readsReplicas" -}}
+{{- if and (dig "leaveOnScaleDown" true .Values.servers) (not .Values.servers.etcd.endpoints) }}true{{ end }}
+{{- end }}
+
+{{/* The containers of a server, with spaces between them. */}}
+{{- define "rostra.serverContainers" -}}
+{{ ternary "gossip consensus catalog local dns gateway" "agent" .Values.servers.roles }}
 {{- end }}
 
 {{- define "rostra.image" -}}
@@ -69,12 +93,16 @@ tls:
 enableServiceLinks: false
 terminationGracePeriodSeconds: 60
 securityContext:
+  {{- with (index . 1).podSecurityContext }}
+  {{- toYaml . | nindent 2 }}
+  {{- else }}
   runAsNonRoot: true
   runAsUser: 10001
   runAsGroup: 10001
   fsGroup: 10001
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+  {{- end }}
 {{- with (index . 0).Values.image.pullSecrets }}
 imagePullSecrets:
 {{- range . }}
@@ -114,12 +142,24 @@ imagePullSecrets:
 {{ ternary "gossip-key" "secrets" (eq .Values.security "none") }}
 {{- end }}
 
+{{/* Takes a component's values. */}}
+{{- define "rostra.containerSecurity" -}}
+securityContext:
+  {{- with .containerSecurityContext }}
+  {{- toYaml . | nindent 2 }}
+  {{- else }}
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+  {{- end }}
+{{- end }}
+
 {{/* What all containers of an agent have. Takes the root, a component's values, and the name of the port for probes. */}}
 {{- define "rostra.container" -}}
 {{ include "rostra.image" (index . 0) }}
-# Ready: its roles serve, and a leader is known. Alive: the event loop turns, with or without a leader.
+# Ready: its roles serve, a leader is known, and a server has its vote. Alive: the event loop turns, with or without a leader.
 readinessProbe:
-  httpGet: {path: /health/ready, port: {{ index . 2 }}}
+  httpGet: {path: "/health/ready?voter", port: {{ index . 2 }}}
   periodSeconds: 5
   timeoutSeconds: 3
 livenessProbe:
@@ -132,10 +172,7 @@ startupProbe:
   periodSeconds: 2
   timeoutSeconds: 2
   failureThreshold: 300
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+{{ include "rostra.containerSecurity" (index . 1) }}
 volumeMounts:
   - {name: data, mountPath: /var/lib/rostra}
   - {name: config, mountPath: /etc/rostra.d, readOnly: true}

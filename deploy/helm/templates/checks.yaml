@@ -16,6 +16,19 @@
 {{- if and $clients.registerPods (not $clients.enabled) }}
 {{- fail "clients.registerPods: the client agents register the pods. Set clients.enabled=true" }}
 {{- end }}
+{{- if and $clients.createPodsToken (not (and $clients.registerPods (eq .Values.security "init"))) }}
+{{- fail "clients.createPodsToken: it needs clients.registerPods=true, and security: init" }}
+{{- end }}
+{{- if and $servers.certificateNames (ne .Values.security "init") }}
+{{- fail "servers.certificateNames: the servers make their own certificates only with security: init" }}
+{{- end }}
+{{- if and (.Values.ingress).enabled (not .Values.ingress.hosts) }}
+{{- fail "ingress.hosts: name at least one host" }}
+{{- end }}
+{{- $isPublished := or (.Values.ingress).enabled (ne ((.Values.service).type | default "ClusterIP") "ClusterIP") }}
+{{- if and $isPublished (eq .Values.security "none") (not $servers.plainHTTP) }}
+{{- fail "servers.plainHTTP: with security: none, there is no other port for an Ingress or service.type. It gives every caller full control" }}
+{{- end }}
 {{- if and .Values.networkPolicy.enabled $servers.hostNetwork }}
 {{- fail "networkPolicy.enabled: a NetworkPolicy has no effect with servers.hostNetwork. Use the firewall of the machines" }}
 {{- end }}
@@ -35,7 +48,7 @@
 {{- range $key, $place := pick .Values.backups "to" "restoreFrom" }}
 {{- if hasPrefix "/" $place }}
 {{- $isMounted := false }}
-{{- range append $servers.extraVolumeMounts (dict "mountPath" "/var/lib/rostra") }}
+{{- range append (default list $servers.extraVolumeMounts) (dict "mountPath" "/var/lib/rostra") }}
 {{- $isMounted = or $isMounted (hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" (clean $place))) }}
 {{- end }}
 {{- if not $isMounted }}

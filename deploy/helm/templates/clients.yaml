@@ -7,7 +7,8 @@ kubernetes: {enabled: true}
 
 {{- if .Values.clients.enabled }}
 {{- $clients := .Values.clients }}
-{{- $labels := include "rostra.labels" "client" }}
+{{- $selector := include "rostra.selector" "client" }}
+{{- $labels := include "rostra.labels" (list . "client") }}
 {{- $files := include "rostra.configFiles" (list . $clients (include "rostra.clientConfig" .)) -}}
 apiVersion: v1
 kind: ConfigMap
@@ -26,11 +27,11 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 spec:
   selector:
-    matchLabels: {{- $labels | nindent 6 }}
+    matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
-      labels: {{- $labels | nindent 8 }}
-      annotations: {{- merge (dict "checksum/config" (sha256sum $files)) $clients.podAnnotations | toYaml | nindent 8 }}
+      labels: {{- include "rostra.labels" (list . "client" $clients.podLabels) | nindent 8 }}
+      annotations: {{- merge (dict "checksum/config" (sha256sum $files)) (default dict $clients.podAnnotations) | toYaml | nindent 8 }}
     spec:
       {{- include "rostra.pod" (list . $clients) | nindent 6 }}
       automountServiceAccountToken: {{ $clients.registerPods }}
@@ -39,11 +40,14 @@ spec:
       {{- end }}
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
+      {{- $contexts := merge dict (default dict $clients.containerSecurityContext | deepCopy) (default dict $clients.podSecurityContext) }}
+      {{- $user := dig "runAsUser" 10001 $contexts }}
+      {{- $group := dig "runAsGroup" 10001 $contexts }}
       initContainers:
         # A new folder of the machine belongs to root.
         - name: folder
           {{- include "rostra.image" . | nindent 10 }}
-          command: [sh, -c, "chown 10001:10001 /var/lib/rostra && chmod 0700 /var/lib/rostra"]
+          command: [sh, -c, "chown {{ int $user }}:{{ int $group }} /var/lib/rostra && chmod 0700 /var/lib/rostra"]
           resources:
             requests: {cpu: 10m, memory: 16Mi}
             limits: {memory: 64Mi}
@@ -62,7 +66,7 @@ spec:
             - -node=$(NODE_NAME)
             - -bind=$(HOST_IP)
             - -client=$(HOST_IP) 127.0.0.1
-            - -metrics-addr=$(HOST_IP):9107
+            - -metrics-addr={{ if .Values.ipv6 }}[$(HOST_IP)]{{ else }}$(HOST_IP){{ end }}:9107
             {{- include "rostra.configFlags" (list . "-invite-file=/run/secrets/rostra/invite") | nindent 12 }}
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
@@ -70,9 +74,17 @@ spec:
             {{- if $clients.registerPods }}
             - {name: ROSTRA_KUBERNETES_NODE, value: $(NODE_NAME)}
             {{- if ne .Values.security "none" }}
-            - {name: ROSTRA_KUBERNETES_TOKEN, valueFrom: {secretKeyRef: {name: {{ quote $clients.podsTokenSecret }}, key: token}}}
+            - name: ROSTRA_KUBERNETES_TOKEN
+              valueFrom:
+                secretKeyRef: {name: {{ quote $clients.podsTokenSecret }}, key: token, optional: {{ not $clients.createPodsToken }}}
             {{- end }}
             {{- end }}
+            {{- with $clients.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with $clients.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - {name: serf-lan, containerPort: 8301, hostPort: 8301}
             - {name: serf-lan-udp, containerPort: 8301, hostPort: 8301, protocol: UDP}
@@ -81,7 +93,7 @@ spec:
             - {name: dns-tcp, containerPort: 8600, hostPort: 8600}
             - {name: dns-udp, containerPort: 8600, hostPort: 8600, protocol: UDP}
             - {name: metrics, containerPort: 9107, hostPort: 9107}
-          resources: {{- toYaml $clients.resources | nindent 12 }}
+          resources: {{- $clients.resources | default dict | toYaml | nindent 12 }}
           {{- include "rostra.container" (list . $clients "metrics") | nindent 10 }}
       volumes:
         - name: data

@@ -1,5 +1,6 @@
 {{- if .Values.networkPolicy.enabled }}
-{{- $labels := include "rostra.labels" "server" -}}
+{{- $selector := include "rostra.selector" "server" }}
+{{- $labels := include "rostra.labels" (list . "server") -}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -8,13 +9,13 @@ metadata:
   labels: {{- $labels | nindent 4 }}
 spec:
   podSelector:
-    matchLabels: {{- $labels | nindent 6 }}
+    matchLabels: {{- $selector | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     # Agents: the server port, gossip, admission, and the API.
     - from:
         - podSelector:
-            matchLabels: {{- $labels | nindent 14 }}
+            matchLabels: {{- $selector | nindent 14 }}
         {{- range .Values.networkPolicy.agents }}
         - ipBlock: {cidr: {{ quote . }}}
         {{- end }}

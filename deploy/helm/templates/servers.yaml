@@ -2,6 +2,9 @@
 {{- $servers := .Values.servers }}
 {{- $ports := omit (include "rostra.serverPorts" . | fromYaml) "metrics" -}}
 server: true
+{{- if .Values.ipv6 }}
+bind_addr: "::"
+{{- end }}
 ui_config: {enabled: {{ .Values.ui }}}
 client_addr: {{ ternary "0.0.0.0" "127.0.0.1" $servers.plainHTTP }}
 addresses: {dns: 0.0.0.0, https: 0.0.0.0}
@@ -44,8 +47,19 @@ init_from: /run/secrets/rostra/cluster.json
 {{- end }}
 {{- end }}
 
+{{- define "rostra.certificateNames" -}}
+{{- $names := .Values.servers.certificateNames | default list }}
+{{- range list "rostra" "rostra-server" }}
+{{- $name := printf "%s.%s" . $.Release.Namespace }}
+{{- $names = concat $names (list . $name (printf "%s.svc" $name) (printf "%s.svc.%s" $name ($.Values.clusterDomain | default "cluster.local"))) }}
+{{- end }}
+{{- join "," $names }}
+{{- end }}
+
 {{- $servers := .Values.servers }}
-{{- $labels := include "rostra.labels" "server" }}
+{{- $readsReplicas := not (empty (include "rostra.readsReplicas" .)) }}
+{{- $selector := include "rostra.selector" "server" }}
+{{- $labels := include "rostra.labels" (list . "server") }}
 {{- $ports := include "rostra.serverPorts" . | fromYaml }}
 {{- $files := include "rostra.configFiles" (list . $servers (include "rostra.serverConfig" .)) -}}
 apiVersion: v1
@@ -67,7 +81,7 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- $labels | nindent 6 }}
+    matchLabels: {{- $selector | nindent 6 }}
 ---
 apiVersion: apps/v1
 kind: {{ if $servers.etcd.endpoints }}Deployment{{ else }}StatefulSet{{ end }}
@@ -79,7 +93,7 @@ spec:
   replicas: {{ $servers.replicas }}
   minReadySeconds: 10
   selector:
-    matchLabels: {{- $labels | nindent 6 }}
+    matchLabels: {{- $selector | nindent 6 }}
   {{- if $servers.etcd.endpoints }}
   # An old pod does not wait for a new one, for which there may be no free machine.
   strategy:
@@ -91,7 +105,7 @@ spec:
   volumeClaimTemplates:
     - metadata:
         name: data
-        labels: {{- $labels | nindent 10 }}
+        labels: {{- $selector | nindent 10 }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with $servers.storage.className }}
@@ -102,11 +116,11 @@ spec:
   {{- end }}
   template:
     metadata:
-      labels: {{- $labels | nindent 8 }}
-      annotations: {{- merge (dict "checksum/config" (sha256sum $files)) $servers.podAnnotations | toYaml | nindent 8 }}
+      labels: {{- include "rostra.labels" (list . "server" $servers.podLabels) | nindent 8 }}
+      annotations: {{- merge (dict "checksum/config" (sha256sum $files)) (default dict $servers.podAnnotations) | toYaml | nindent 8 }}
     spec:
       {{- include "rostra.pod" (list . $servers) | nindent 6 }}
-      automountServiceAccountToken: false
+      automountServiceAccountToken: {{ $readsReplicas }}
       {{- if $servers.hostNetwork }}
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
@@ -117,27 +131,44 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {{- $labels | nindent 18 }}
+                matchLabels: {{- $selector | nindent 18 }}
       {{- end }}
       containers:
-        {{- range $number, $role := ternary (list "gossip" "consensus" "catalog" "local" "dns" "gateway") (list "agent") $servers.roles }}
+        {{- range $number, $role := include "rostra.serverContainers" . | splitList " " }}
         {{- $metrics := ternary (printf "probe-%s" $role) "metrics" $servers.roles }}
         - name: {{ $role }}
           args:
             - {{ $role }}
             - -node=$(POD_NAME)
             - -advertise=$(POD_IP)
-            - -metrics-addr=0.0.0.0:{{ add $ports.metrics $number }}
+            - -metrics-addr={{ if $.Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end }}:{{ add $ports.metrics $number }}
             {{- include "rostra.configFlags" (list $ "") | nindent 12 }}
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: CONSUL_HTTP_ADDR, value: "127.0.0.1:{{ $ports.http }}"}  # for commands in kubectl exec
+            {{- /* Not in the ConfigMap: an agent of version 0.4 refuses unknown keys there, and may still read it during an upgrade. */}}
+            {{- if $readsReplicas }}
+            - {name: ROSTRA_KUBERNETES_STATEFUL_SET, value: {{ $.Release.Namespace }}/rostra-server}
+            {{- end }}
+            {{- if eq $.Values.security "init" }}
+            - {name: ROSTRA_CERTIFICATE_NAMES, value: {{ include "rostra.certificateNames" $ | quote }}}
+            {{- end }}
+            {{- with $servers.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- $sources := $servers.extraEnvFrom | default list }}
           {{- if and $.Values.backups.secret (has $role (list "agent" "gossip" "catalog")) }}
           # The catalog saves backups, and gossip reads the one of backups.restoreFrom.
-          envFrom:
-            - secretRef: {name: {{ quote $.Values.backups.secret }}}
+          {{- $sources = append $sources (dict "secretRef" (dict "name" $.Values.backups.secret)) }}
           {{- end }}
+          {{- with $sources }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          # The Services still send requests to a deleted pod for a moment.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "5"]}
           ports:
             - {name: {{ $metrics }}, containerPort: {{ add $ports.metrics $number }}}
             {{- if has $role (list "agent" "gossip") }}
@@ -161,7 +192,7 @@ spec:
             - {name: http, containerPort: {{ $ports.http }}}
             - {name: grpc, containerPort: {{ $ports.grpc }}}
             {{- end }}
-          resources: {{- ternary $servers.resources $servers.roleResources (has $role (list "agent" "catalog")) | toYaml | nindent 12 }}
+          resources: {{- ternary $servers.resources $servers.roleResources (has $role (list "agent" "catalog")) | default dict | toYaml | nindent 12 }}
           {{- include "rostra.container" (list $ $servers $metrics) | nindent 10 }}
             {{- if and (eq $.Values.security "init") (has $role (list "agent" "gossip")) }}
             - {name: restore, mountPath: /run/secrets/restore, readOnly: true}

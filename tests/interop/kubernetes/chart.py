@@ -42,8 +42,8 @@ def rendered(*flags: str) -> Objects:
 
 
 def pods_in(objects: Objects) -> dict[str, Any]:
-    """The specs of the pods, by component."""
-    templates = [each["spec"]["template"] for each in objects.values() if "template" in each.get("spec", {})]
+    """The specs of the agents' pods, by component."""
+    templates = [each["spec"]["template"] for each in objects.values() if each["kind"] in ("StatefulSet", "Deployment", "DaemonSet")]
     return {each["metadata"]["labels"]["app.kubernetes.io/component"]: each["spec"] for each in templates}
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
+import shutil
 import subprocess
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -17,6 +19,7 @@ from rostra.agent.config import load
 from rostra.agent.config.load import Loaded
 from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.tls.authority import make_authority, make_certificate
+from rostra.common.kubernetes.stateful_set import is_scaled_away
 from rostra.version import VERSION
 from tests.interop.kubernetes.api_server import ADMIN, ApiServer
 from tests.interop.kubernetes.chart import CHART, NAMESPACE, SERVERS, Objects, helm, objects_in, pods_in, rendered, started
@@ -26,11 +29,26 @@ from tests.support.waiting import eventually
 MANIFESTS_COMMIT = "3bb9a2a"
 """Version 0.3.0, the last one with manifests."""
 OPEN = f"--values={CHART / 'from-manifests.yaml'}"
+FIRST_CHART_COMMIT = "a5ddf556"
+"""Version 0.4.0."""
+OF_PODS = {
+    "podLabels": {"tier": "base", "app.kubernetes.io/name": "other"},
+    "extraEnv": [{"name": "NO_PROXY", "value": "10.0.0.0/8"}],
+    "extraEnvFrom": [{"configMapRef": {"name": "tracing"}}],
+    "podSecurityContext": {"runAsUser": 1000680000, "runAsGroup": 7, "fsGroup": 7, "seccompProfile": {"type": "RuntimeDefault"}},
+    "containerSecurityContext": {"runAsNonRoot": True, "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+}
 EVERYTHING = {
+    "commonLabels": {"team": "platform"},
+    "clusterDomain": "k8s.example",
+    "service": {"type": "LoadBalancer", "annotations": {"example.org/internal": "true"}},
+    "ingress": {"enabled": True, "className": "traefik", "hosts": ["rostra.example"], "tls": [{"secretName": "public"}]},
     "image": {"repository": "registry.example:5000/rostra", "tag": "1", "pullSecrets": ["pull"]},
     "extraConfig": 'log_level = "warn"\ndns_config { node_ttl = "5s" }',
     "servers": {
+        **OF_PODS,
         "replicas": 5,
+        "certificateNames": ["rostra.example"],
         "plainHTTP": True,
         "storage": {"size": "50Gi", "className": "fast"},
         "serviceAccountName": "backups",
@@ -44,9 +62,9 @@ EVERYTHING = {
         "affinity": {"podAntiAffinity": {}},
         "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {}}],
     },
-    "clients": {"dataPath": "/srv/rostra", "nodeSelector": {"agent": "yes"}},
+    "clients": {**OF_PODS, "registerPods": True, "createPodsToken": True, "dataPath": "/srv/rostra", "nodeSelector": {"agent": "yes"}},
     "backups": {"to": "s3://example/rostra", "secret": "s3"},
-    "dns": {"clusterIP": "10.0.0.53"},
+    "dns": {"clusterIP": "10.0.0.53", "type": "NodePort"},
     "networkPolicy": {"enabled": True, "agents": ["10.1.0.0/24", "fd00::/64"]},
 }
 VARIANTS = {
@@ -72,7 +90,7 @@ def objects_of(variant: str) -> Objects:
 
 def path_of(item: Any, namespace: str) -> str:
     group = "/api/v1" if item["apiVersion"] == "v1" else f"/apis/{item['apiVersion']}"
-    plural = re.sub("ys$", "ies", f"{item['kind'].lower()}s")
+    plural = re.sub("ys$", "ies", f"{item['kind'].lower()}s").replace("sss", "sses")
     return f"{group}/{plural}" if item["kind"].startswith("Cluster") else f"{group}/namespaces/{namespace}/{plural}"
 
 
@@ -131,6 +149,10 @@ def test_the_api_server_takes_each_object_and_only_pods_in_the_machines_network_
         ("backups.restoreFrom=s3://example,servers.replicas=1,security=own", "backups.restoreFrom: it is for"),
         ("backups.restoreFrom=/backups,servers.replicas=1", "backups.restoreFrom: this folder"),
         ("backups.restoreFrom=backups,servers.replicas=1", "/backups/restoreFrom"),
+        ("clients.createPodsToken=true", "clients.createPodsToken: "),
+        ("security=own,servers.certificateNames={a.example}", "servers.certificateNames: "),
+        ("ingress.enabled=true", "ingress.hosts: "),
+        ("security=none,service.type=NodePort", "servers.plainHTTP: "),
         ("backups.secret=s3", "backups.secret: "),
         ("backups.to=/var/lib/rostra-backups", "backups.to: "),
     ],
@@ -164,7 +186,9 @@ def agents(variant: str, secrets: Secrets, folder: Path) -> Iterator[tuple[str, 
     for component, pod in pods_in(objects).items():
         places = {path: f"{folder}/{component}{path}" for path in ("/etc/rostra.d", "/run/secrets")}
         for container in pod["containers"]:
-            start = started(objects, pod, container, secrets, "node-0", "10.1.0.7").replaced(places)
+            start = started(
+                objects, pod, container, secrets, "rostra-server-0" if component == "server" else "node-0", "10.1.0.7"
+            ).replaced(places)
             start.write_files()
             role, *words = start.arguments
             yield component, container, load(words, start.environment, role=None if role == "agent" else role)
@@ -183,7 +207,7 @@ def test_rostra_takes_each_command_line_and_opens_the_ports_that_the_pod_names(v
         assert loaded.values["server"] is (component == "server")
         ports = {port["name"]: port["containerPort"] for port in container["ports"]}
         probes = [container[probe]["httpGet"] for probe in ("readinessProbe", "livenessProbe", "startupProbe")]
-        assert [probe["path"] for probe in probes] == ["/health/ready", "/health/live", "/health/live"]
+        assert [probe["path"] for probe in probes] == ["/health/ready?voter", "/health/live", "/health/live"]
         (metrics,) = {probe["port"] for probe in probes}
         assert loaded.values["metrics_addr"] in {f"{host}:{ports[metrics]}" for host in ("0.0.0.0", "10.1.0.7")}
         del ports[metrics]
@@ -310,3 +334,86 @@ def test_the_chart_takes_over_the_objects_of_the_manifests(api_server: ApiServer
     done = run("upgrade", "--set=servers.roles=true")
     assert done.returncode == 0, done.stderr
     assert {each["name"] for each in pods_in(present())["server"]["containers"]} == set(ALL_ROLES)
+
+
+def test_an_upgrade_from_the_first_chart_keeps_its_values_and_takes_new_labels(api_server: ApiServer, tmp_path: Path) -> None:
+    """With ``--reuse-values``, the defaults are those of the old chart. The API server refuses a change of selectors or claims."""
+    old, namespace = tmp_path / "old.tgz", "chart-upgraded"
+    archive = ["git", "archive", "--prefix=rostra/", f"--output={old}", f"{FIRST_CHART_COMMIT}:deploy/helm"]
+    if subprocess.run(archive, cwd=CHART.parents[1], capture_output=True, check=False).returncode:
+        pytest.skip(f"the commit {FIRST_CHART_COMMIT} is not in this repository")
+    at, labels = ("-n", namespace, "--kubeconfig", api_server.kubeconfig({"token": ADMIN})), "--set=commonLabels.team=platform"
+    for words in (("install", "rostra", str(old), "--create-namespace"), ("upgrade", "rostra", str(CHART), "--reuse-values", labels)):
+        done = helm(*words, *at)
+        assert done.returncode == 0, done.stderr
+    assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == rendered("-n", namespace, labels)
+
+
+def test_the_chart_is_a_dependency_with_a_condition(tmp_path: Path) -> None:
+    shutil.copytree(CHART, tmp_path / "charts" / "rostra")
+    needs = [{"name": "rostra", "version": VERSION, "condition": "rostra.enabled"}]
+    (tmp_path / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": needs}))
+    done = helm("template", "rostra", str(tmp_path), "-n", NAMESPACE, "--set=rostra.enabled=true,global.zone=a")
+    assert objects_in(done.stdout) == rendered(), done.stderr
+
+
+def test_null_removes_a_default() -> None:
+    values = yaml.safe_load((CHART / "values.yaml").read_text())
+    keys = [(part, key) for part in ("servers", "clients") for key, value in values[part].items() if isinstance(value, dict | list)]
+    nulls = [f"--set={part}.{key}=null" for part, key in keys if key not in ("storage", "etcd")]
+    for pod in pods_in(rendered(*nulls, "--set=backups.to=/var/lib/rostra/saved")).values():
+        assert (pod["containers"][0]["resources"], pod.get("tolerations")) == ({}, None)
+
+
+def test_labels_variables_and_security_contexts_reach_the_pods() -> None:
+    objects = objects_of("everything")
+    common = {"team": "platform", "app.kubernetes.io/instance": "rostra", "app.kubernetes.io/version": VERSION}
+    assert [name for name, item in objects.items() if not common.items() <= item["metadata"]["labels"].items()] == []
+    for name in ("StatefulSet/rostra-server", "DaemonSet/rostra-client"):
+        pod = objects[name]["spec"]["template"]
+        (container,) = pod["spec"]["containers"]
+        assert (common | {"tier": "base", "app.kubernetes.io/name": "rostra"}).items() <= pod["metadata"]["labels"].items()
+        assert (container["env"][-1:], container["envFrom"][:1]) == (OF_PODS["extraEnv"], OF_PODS["extraEnvFrom"])
+        assert pod["spec"]["securityContext"] == OF_PODS["podSecurityContext"]
+        assert container["securityContext"] == OF_PODS["containerSecurityContext"]
+    assert "chown 1000680000:7 " in pods_in(objects)["client"]["initContainers"][0]["command"][-1]
+
+
+def test_the_api_is_published_under_its_names_and_without_dns(secrets: Secrets, tmp_path: Path) -> None:
+    objects = objects_of("everything")
+    service, (rule,) = objects["Service/rostra"], objects["Ingress/rostra"]["spec"]["rules"]
+    assert {"type": service["spec"]["type"], "annotations": service["metadata"]["annotations"]} == EVERYTHING["service"]
+    assert [port["name"] for port in service["spec"]["ports"]] == ["https", "http", "grpc"]
+    assert rule["http"]["paths"][0]["backend"]["service"] == {"name": "rostra", "port": {"name": "http"}}
+    (values,) = [loaded.values for component, _, loaded in agents("everything", secrets, tmp_path) if component == "server"]
+    assert {rule["host"], SERVERS, f"rostra.{NAMESPACE}.svc.k8s.example"} <= set(values["certificate_names"])
+
+
+@pytest.mark.parametrize("variant", ["default", "roles"])
+def test_the_service_monitor_leads_to_every_container(variant: str) -> None:
+    objects = rendered(*VARIANTS[variant], "--set=serviceMonitor.enabled=true,serviceMonitor.labels.release=prometheus")
+    monitor, service = objects["ServiceMonitor/rostra"], objects["Service/rostra-metrics"]
+    assert monitor["metadata"]["labels"]["release"] == "prometheus"
+    assert monitor["spec"]["selector"]["matchLabels"].items() <= service["metadata"]["labels"].items()
+    targets = {port["name"]: port["targetPort"] for port in service["spec"]["ports"]}
+    opened = {each["livenessProbe"]["httpGet"]["port"] for pod in pods_in(objects).values() for each in pod["containers"]}
+    assert {targets[each["port"]] for each in monitor["spec"]["endpoints"]} == opened
+
+
+def test_a_server_learns_with_the_charts_role_whether_its_pod_returns(api_server: ApiServer) -> None:
+    namespace, api = "chart-scaled", api_server.api
+    objects = rendered("-n", namespace)
+    api_server.create("/api/v1/namespaces", namespace)
+    api_server.create(accounts := f"/api/v1/namespaces/{namespace}/serviceaccounts", "default")
+    kubeconfig = api_server.kubeconfig({"token": api_server.create(f"{accounts}/default/token", "default")["status"]["token"]})
+
+    def leaving() -> list[int]:
+        return [each for each in (0, 2, 3, 10) if asyncio.run(is_scaled_away(kubeconfig, f"{namespace}/rostra-server", f"pod-{each}"))]
+
+    assert leaving() == []
+    for item in (objects[f"{kind}/rostra-server"] for kind in ("Role", "RoleBinding", "StatefulSet")):
+        assert api.post(path_of(item, namespace), json=item).is_success
+    eventually(lambda: leaving() == [3, 10], 30, "the API server applies the binding")
+    none = {"metadata": {"name": "rostra-server"}, "spec": {"replicas": 0}}
+    assert api.put(f"/apis/apps/v1/namespaces/{namespace}/statefulsets/rostra-server/scale", json=none).is_success
+    assert leaving() == []

@@ -5,13 +5,17 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import signal
 import subprocess
+import sys
+import uuid
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from tests.interop.kubernetes.chart import SERVERS, Objects, pods_in, rendered, started
+from tests.interop.kubernetes.chart import NAMESPACE, SERVERS, Objects, pods_in, rendered, started
+from tests.support.sizes import sized
 from tests.support.waiting import eventually
 from tests.unit.agent.tls.pki import Pki
 
@@ -93,7 +97,10 @@ class Pods:
         if not all(process.is_running for pod in self.running.values() for process in pod):
             raise RuntimeError("an agent ended")
         header = f"X-Consul-Token: {self._token if token is None else token}"
-        curl = ["curl", "-s", "--noproxy", "*", "-m", "10", "-H", header, *flags, f"http://{address}:8500/v1/{path}"]
+        return self.curl("-H", header, *flags, f"http://{address}:8500/v1/{path}")
+
+    def curl(self, *words: str) -> str:
+        curl = ["curl", "-s", "--noproxy", "*", "-m", "10", *words]
         return subprocess.run([*self._network.prefix, *curl], capture_output=True, text=True, check=False).stdout
 
     def wait_for(self, address: str, path: str, pattern: str, *flags: str) -> None:
@@ -185,3 +192,71 @@ def test_on_etcd_the_cluster_outlives_all_server_pods_and_begins_again_from_a_ba
         del pods.secrets["rostra-restore"]
         pods.start_servers({"rostra-server-c": "127.0.51.3", "rostra-server-d": "127.0.51.4"})
         pods.wait_for("127.0.51.4", "kv/motto?raw", "^hello")
+
+
+@pytest.mark.parametrize("roles", sized(["false"], full=["false", "true"]))
+def test_a_server_is_ready_with_its_vote_and_gives_it_up_when_its_pod_is_scaled_away(tmp_path: Path, network: Network, roles: str) -> None:
+    """One of two voters is no majority. A server of files stands for Kubernetes."""
+    first, second = "127.0.50.1", "127.0.50.2"
+    scale = tmp_path / f"backups/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/rostra-server/scale"
+    scale.parent.mkdir(parents=True)
+    scale.write_text('{"spec": {"replicas": 1}}')
+    kubeconfig = tmp_path / "backups" / "kubeconfig"
+    kubeconfig.write_text(json.dumps({
+        "current-context": "test",
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+        "clusters": [{"name": "test", "cluster": {"server": "http://127.0.0.1:8000"}}],
+        "users": [{"name": "test", "user": {"token": "test"}}],
+    }))  # fmt: skip
+    kubeconfig.chmod(0o644)
+    values = (
+        VALUES,
+        f"--set=servers.roles={roles},extraConfig.kubernetes.kubeconfig={BACKUPS}/kubeconfig,extraConfig.performance.leave_drain_time=1s",
+    )
+    with Pods(tmp_path, network, rendered(*values, "--set=servers.replicas=1")) as pods:
+        files = Program([*network.prefix, sys.executable, "-m", "http.server"])
+        pods.running["kubernetes"] = [Running(files, tmp_path / "kubernetes", ["--bind=127.0.0.1", f"--directory={kubeconfig.parent}"])]
+        pods.start_servers({"rostra-server-0": first})
+        pods.wait_for(first, "operator/autopilot/configuration", "^true", "-XPUT", '-d{"ServerStabilizationTime": "1h"}')
+        pods.objects = rendered(*values, "--set=servers.replicas=2")
+        pods.start_servers({"rostra-server-0": first, "rostra-server-1": second})
+        containers = pods_in(pods.objects)["server"]["containers"]
+        probes = [f"http://{second}:{each['ports'][0]['containerPort']}{each['readinessProbe']['httpGet']['path']}" for each in containers]
+        eventually(lambda: "has no vote" in pods.curl(*probes), START_LIMIT_S, "the learner is not ready")
+        pods.wait_for(first, "operator/autopilot/configuration", "^true", "-XPUT", '-d{"MaxTrailingLogs": 250}')
+        eventually(lambda: pods.curl(*probes) == "ready\n" * len(probes), START_LIMIT_S, "the voter is ready")
+
+        for process in pods.running["rostra-server-1"]:
+            process.send(signal.SIGTERM)
+        assert {process.wait(START_LIMIT_S) for process in pods.running["rostra-server-1"]} == {0}
+        pods.delete("rostra-server-1")
+        pods.wait_for(first, "kv/motto", "^true", "-XPUT", "-dalone")
+
+
+def test_with_ipv6_the_pods_are_ready_and_the_job_creates_its_token_once(tmp_path: Path, network: Network) -> None:
+    """The pods share one machine, so each can listen on the very addresses that the chart names."""
+    address, service, token = "fd00::7", f"rostra.{NAMESPACE}.svc", str(uuid.uuid4())
+    if subprocess.run([*network.prefix, "ip", "address", "add", address, "dev", "lo", "nodad"], check=False).returncode:
+        pytest.skip("needs IPv6")
+    (hosts := tmp_path / "hosts").write_text(f"{address} {SERVERS} {service}\n")
+    with_names = [*network.prefix, "unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
+    objects = rendered("--set=ipv6=true,servers.replicas=1,servers.hostNetwork=true")
+    (job,) = [each for each in rendered("--set=clients.registerPods=true,clients.createPodsToken=true").values() if each["kind"] == "Job"]
+    with Pods(tmp_path, network, objects) as pods:
+        for component, port in (("server", 9117), ("client", 9107)):
+            pod, rostra = pods_in(objects)[component], this_rostra()
+            places = {path: f"{tmp_path}/{component}{path}" for path in ("/etc/", "/run/", "/var/lib/")}
+            start = started(objects, pod, pod["containers"][0], pods.secrets, f"rostra-{component}-0", address).replaced(places)
+            start.write_files()
+            program = Program([*with_names, *rostra.command], {**rostra.environment, **start.environment})
+            pods.running[component] = [Running(program, tmp_path / component, start.arguments)]
+            probe = f"http://[{address}]:{port}/health/ready?voter"
+            eventually(lambda probe=probe: pods.curl(probe) == "ready\n", START_LIMIT_S, f"the {component} is ready")
+
+        (container,) = job["spec"]["template"]["spec"]["containers"]
+        create = Program([*with_names, sys.executable, *container["command"][1:], container["args"][0], f"{tmp_path}/secrets/cluster.json"])
+        assert "must have a UUID" in create.run(tmp_path, env={"PODS_TOKEN": f"{token}\n"}).stderr
+        assert [create.run(tmp_path, env={"PODS_TOKEN": token}).returncode for _ in range(2)] == [0, 0]
+        pods.ask(f"[{address}]", "agent/service/register", "-XPUT", '-d{"Name": "web"}', token=token)
+        pods.wait_for(f"[{address}]", "catalog/service/web", address)
+        assert "Permission denied" in pods.ask(f"[{address}]", "kv/motto", "-XPUT", token=token)
