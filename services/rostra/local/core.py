@@ -163,6 +163,10 @@ class LocalState:
             return entry.id in self._defined_services or node_service_key(entry.id) in self._origins
         return entry.check_id in self._defined_checks or node_check_key(entry.check_id) in self._origins
 
+    def is_of_source(self, key: str) -> bool:
+        """Whether a source other than the files defines the entry."""
+        return key in self._origins
+
     def has_origin(self, origin: Origin) -> bool:
         """Whether any entry is from this origin."""
         return origin in self._keys_of

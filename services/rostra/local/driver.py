@@ -206,7 +206,8 @@ class LocalDriver:
             if kind == "check":
                 check = self.state.check(name)
                 self._log_status_change(name, check)
-                self._runs.follow(name, check, self.state.output_max_size(check) if check is not None else 0)
+                output_max_size = self.state.output_max_size(check) if check is not None else 0
+                self._runs.follow(name, check, output_max_size, is_of_source=self.state.is_of_source(key))
                 if check is None:
                     self._ttl_states.forget(name)
             if kind == "service":

@@ -21,6 +21,7 @@ from rostra.errors import RostraError
 from rostra.local.checks import kinds
 from rostra.local.checks.alias import remote_alias_outcome
 from rostra.local.checks.dialing import Dialer
+from rostra.local.checks.http import HttpCheck
 from rostra.local.checks.outcome import Outcome, Runner, critical
 from rostra.local.schedule import Schedule
 from rostra.views.activity import IS_BACKGROUND
@@ -79,7 +80,7 @@ class CheckRuns:
         """Number of checks that are running now."""
         return sum(1 for each in self._checks.values() if each.task is not None)
 
-    def follow(self, check_id: str, check: Check | None, output_max_size: int) -> None:
+    def follow(self, check_id: str, check: Check | None, output_max_size: int, *, is_of_source: bool = False) -> None:
         """Starts, replaces or (``check`` is None) stops a check. If its definition is unchanged, a current run continues."""
         entry = self._checks.get(check_id)
         if entry is not None:
@@ -91,7 +92,11 @@ class CheckRuns:
                 entry.task.cancel()
         if check is None:
             return
-        runner = kinds.runner_for(check.definition, self._dialer, output_max_size)
+        runner: Runner | None
+        if is_of_source and check.definition.http:
+            runner = HttpCheck(check.definition, self._dialer, output_max_size, follows_own=True)
+        else:
+            runner = kinds.runner_for(check.definition, self._dialer, output_max_size)
         followed = _ActiveCheck(check.definition, check.type, runner)
         if runner is not None:
             self._checks[check_id] = followed

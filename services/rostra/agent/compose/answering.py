@@ -149,7 +149,7 @@ def _joins(settings: Settings) -> Sequence[str]:
     return tuple(dict.fromkeys((*settings.join.start_join, *settings.join.retry_join)))
 
 
-def _sources(assembly: Assembly) -> Sequence[Source]:
+def _sources(assembly: Assembly, reader: Reader) -> Sequence[Source]:
     sources: list[Source] = []
     if (kubernetes := assembly.settings.kubernetes).enabled:
         from rostra.common.kubernetes.api import Api
@@ -159,11 +159,15 @@ def _sources(assembly: Assembly) -> Sequence[Source]:
     if (containers := assembly.settings.containers).enabled:
         from rostra.local.checks.dialing import Dialer
         from rostra.local.checks.docker_engine import DockerEngine
-        from rostra.local.sources.container_instances import Rules
+        from rostra.local.credentials import CredentialRules
+        from rostra.local.sources.container_clashes import Clashes
+        from rostra.local.sources.container_places import Rules
         from rostra.local.sources.containers import Containers
 
         rules = Rules(assembly.identity.name, assembly.identity.address, containers.all, containers.network)
-        sources.append(Containers(DockerEngine(os.environ, Dialer()), rules, containers.token))
+        credentials = CredentialRules(assembly.tokens)
+        clashes = Clashes(reader, lambda: credentials.for_registration(containers.token, is_defined=True).secrets[0])
+        sources.append(Containers(DockerEngine(os.environ, Dialer()), rules, containers.token, clashes))
     return sources
 
 
@@ -182,6 +186,7 @@ def _build_local(assembly: Assembly) -> None:
         locality=locality_of(settings.identity.region, settings.identity.zone),
     )
     own = assembly.wiring.certificates.internal_rpc or assembly.wiring.certificates.https
+    reader = LimitedReader(assembly.hub, assembly.hub.callers, TOKEN.get) if settings.acl.enabled else assembly.hub
     role = LocalRole(
         node=node,
         own=[consul_service(settings.ports.server)] if identity.server else [],
@@ -196,9 +201,9 @@ def _build_local(assembly: Assembly) -> None:
             check_output_max_size=settings.discovery.check_output_max_size,
             discard_check_output=settings.discovery.discard_check_output,
             tls_for_checks=AgentTls(own, settings.tls.server_name) if settings.tls.for_checks and own is not None else None,
-            sources=_sources(assembly),
+            sources=_sources(assembly, reader),
         ),
-        reader=LimitedReader(assembly.hub, assembly.hub.callers, TOKEN.get) if settings.acl.enabled else assembly.hub,
+        reader=reader,
         writer=assembly.hub,
         agent=assembly.control,
         gossip=assembly.gossip(),

@@ -186,6 +186,19 @@ KINDS: Final[Mapping[str, Kind]] = {
         "A container or a Service of Kubernetes is not registered as it asks.",
         "Correct its labels, annotations or ports. The agent's log has every reason.",
     ),
+    "shared_name": Kind(
+        "sources",
+        False,
+        "Containers of several Compose projects have got the same name, so DNS mixes them.",
+        "Give each its own SERVICE_NAME, or the same one if they are replicas. PROJECT.NAME.service.consul finds one project.",
+    ),
+    "route_clash": Kind(
+        "sources",
+        False,
+        "A router, service or middleware of containers has two definitions or none, so Traefik may drop a route.",
+        "Rename one of the two, or register the container that defines it. Replicas need equal labels, the same project or SERVICE_NAME, "
+        "and the same published port for checks.",
+    ),
 }
 _NOT_GOSSIPED: Final = frozenset(name for name, kind in KINDS.items() if not kind.is_gossiped)
 

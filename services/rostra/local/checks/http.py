@@ -29,13 +29,15 @@ TOO_MANY_REQUESTS: Final = 429
 class HttpCheck:
     """Sends one request on a new connection, and another one for each redirect."""
 
-    def __init__(self, definition: CheckDefinition, dialer: Dialer, output_max_size: int) -> None:
+    def __init__(self, definition: CheckDefinition, dialer: Dialer, output_max_size: int, *, follows_own: bool = False) -> None:
+        """``follows_own``: in spite of ``disable_redirects``, follow those that keep the scheme, the host and the port."""
         self._url = definition.http
         self._shown_url = shown_url(definition.http)
         self._method = definition.method.upper() or "GET"
         self._headers = definition.header
         self._body = definition.body.encode()
         self._follows = not definition.disable_redirects
+        self._follows_own = follows_own
         self._tls = Tls(not definition.tls_skip_verify, definition.tls_server_name)
         self._timeout_s = definition.timeout_s or DEFAULT_TIMEOUT_S
         self._dialer = dialer
@@ -90,7 +92,16 @@ class HttpCheck:
         await exchange(streams, request, response, wants_body=lambda: method != "HEAD" and not self._is_followed(response))
 
     def _is_followed(self, response: Response) -> bool:
-        return self._follows and response.status in REDIRECTS
+        if response.status not in REDIRECTS:
+            return False
+        return self._follows or (self._follows_own and self._is_own(response.headers.get("location", "")))
+
+    def _is_own(self, location: str) -> bool:
+        try:
+            first, other = urlsplit(self._url), urlsplit(urljoin(self._url, location))
+            return other.scheme == first.scheme and _host_of(other) == _host_of(first)
+        except ValueError:
+            return False
 
 
 def status_of(code: int) -> HealthStatus:

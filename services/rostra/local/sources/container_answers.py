@@ -5,7 +5,12 @@ Docker and Podman write ``null`` for many empty lists and tables.
 
 from __future__ import annotations
 
+from datetime import datetime
+from typing import Final
+
 from msgspec import Raw, Struct
+
+ALIVE: Final = frozenset({"running", "paused", "stopping"})
 
 
 class _Answer(Struct, frozen=True, rename="pascal"):
@@ -19,6 +24,7 @@ class Health(_Answer, frozen=True):
 class State(_Answer, frozen=True):
     status: str
     health: Health | None = None
+    started_at: datetime | None = None
 
 
 class Config(_Answer, frozen=True):
@@ -56,6 +62,45 @@ class Container(_Answer, frozen=True):
     config: Config
     host_config: HostConfig = HostConfig()
     network_settings: NetworkSettings = NetworkSettings()
+    image: str = ""
+
+    @property
+    def holder_id(self) -> str:
+        """The container whose network this one uses, as in a pod or with ``network_mode: service:…``; empty: none."""
+        kind, _, other = self.host_config.network_mode.partition(":")
+        return other if kind == "container" else ""
+
+    @property
+    def project(self) -> str:
+        return self.from_compose("project")
+
+    def from_compose(self, key: str) -> str:
+        return (self.config.labels or {}).get(f"com.docker.compose.{key}", "")
+
+
+class Image(_Answer, frozen=True):
+    """The answer of ``GET /images/ID/json``."""
+
+    config: Config | None = None
+
+
+class NetworkDetails(_Answer, frozen=True):
+    """An entry of ``GET /networks``."""
+
+    name: str = ""
+    driver: str = ""
+
+
+class Surroundings(Struct, frozen=True):
+    """What further requests have found out about a container."""
+
+    holder: Container | None = None
+    """The living container whose network it uses."""
+    image_ports: tuple[str, ...] = ()
+    network: str = ""
+    """The network that ``traefik.docker.network`` names."""
+    driver: str = ""
+    """The driver of that network."""
 
 
 class Actor(Struct, frozen=True, rename={"id": "ID", "attributes": "Attributes"}):

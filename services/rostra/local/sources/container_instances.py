@@ -3,129 +3,157 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from ipaddress import ip_address
 from typing import Final
 
-from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.common.model.rules import check_service_meta
 from rostra.errors import BadRequest
 from rostra.local.rules import name_checks
-from rostra.local.sources.container_answers import Binding, Container
-from rostra.local.sources.container_labels import Port, Routes, Settings
+from rostra.local.sources.container_answers import ALIVE, Container, Surroundings
+from rostra.local.sources.container_labels import Port, Settings
+from rostra.local.sources.container_places import MAX_INSTANCES, Places, Rules
+from rostra.local.sources.container_routes import Names, Routes, normal_name
 from rostra.local.sources.feed import Group, stated_check
 
-MAX_INSTANCES: Final = 64
-"""Of one container. A range of published ports can have thousands."""
-ALIVE: Final = frozenset({"running", "paused", "stopping"})
+GUESSED: Final = "name-guessed-in="
+"""Begins a tag of each instance without ``SERVICE_NAME``. The Compose project follows."""
+_ALONE: Final = Surroundings()
 _SIGNALS: Final = {"HUP": 1, "INT": 2, "QUIT": 3, "KILL": 9, "USR1": 10, "USR2": 12, "TERM": 15, "WINCH": 28, "PWR": 30, "RTMIN+3": 37}
 """Numbers on Linux, where the containers run, whatever the agent's system is."""
 
-_Places = dict[Port, tuple[str, int] | None]
-"""Address and port at which other machines reach each inner port; None: it is bound to loopback."""
+_Instance = tuple[Service, list[Check]]
 
 
-class Rules(Struct, frozen=True):
-    """``node`` and ``address`` are those of this node. The others are the settings ``containers.all`` and ``containers.network``."""
-
-    node: str
-    address: str
-    takes_all: bool = False
-    network: str = ""
-
-
-def group_of(container: Container, rules: Rules, signals: Collection[str] = ()) -> Group:
-    """Returns the instances of a container, or why it has none although it asks for them. ``signals`` were sent to it since its start."""
+def group_of(container: Container, rules: Rules, signals: Collection[str] = (), around: Surroundings = _ALONE) -> Group:
+    """Returns the instances of a container, and in what they are not as it asks. ``signals`` were sent to it since its start."""
     name = f"container {container.name.removeprefix('/')}"
+    mapping = _Mapping(container, rules, around)
     try:
-        instances, problem = _instances(container, rules, signals)
+        instances = mapping.instances() if mapping.is_taken() else []
     except BadRequest as error:
         return Group(name, problem=str(error))
     except ValueError:
         return Group(name, problem="the engine reports a port or an address that is not valid")
-    return Group(name, tuple(instances), problem)
-
-
-def _instances(container: Container, rules: Rules, signals: Collection[str]) -> tuple[list[tuple[Service, list[Check]]], str]:
-    settings, routes = Settings(container.config), Routes(container.config)
-    is_published = any((container.network_settings.ports or {}).values()) or container.host_config.network_mode == "host"
-    wants_all_ports = settings.has_name or (rules.takes_all and is_published)
-    if container.state.status not in ALIVE or settings.get(0, "IGNORE") or not (wants_all_ports or routes.is_enabled):
-        return [], ""
-    settings.check()
-    routes.check()
-    routed = set(routes.ports().values())
-    places = _places(container, rules, routed, settings.ports)
-    if not places:
-        why = f"it has no port in the network {rules.network}" if rules.network else "it publishes no port"
-        return [], why if routes.is_enabled or (settings.has_name and settings.has_labels) else ""  # many images set SERVICE_NAME
-    problems = [f"port {number} of Traefik's labels is not published" for number, _ in sorted(routed - places.keys())]
-    if not routes.is_enabled:
-        routed = set(places)
-    elif not routed:
-        routed = {min(places, key=lambda port: (port[1] != "tcp", port))}  # the lowest, as Traefik's own provider takes
-    ports = sorted(places.keys() if wants_all_ports else routed & places.keys())
-    kept = [port for port in ports if not settings.get(port[0], "IGNORE")]
-    if len(kept) > MAX_INSTANCES:
-        raise BadRequest(f"it has {len(kept)} ports; at most {MAX_INSTANCES} are registered")
     status, output = _health(container, signals)
-    instances = []
-    for port in kept:
-        number, protocol = port
-        if (place := places[port]) is None:
-            problems.append(f"port {number} is bound to loopback, where no other machine reaches it")
-            continue
-        name = settings.get(number, "NAME") or _default_name(container)
-        if len(ports) > 1 and not settings.only_for(number, "NAME"):
-            name += f"-{number}"
-        other = [] if protocol == "tcp" else [protocol]
-        service = Service(
-            id=settings.get(number, "ID") or ":".join([rules.node, container.name.removeprefix("/"), str(number), *other]),
-            name=name,
-            tags=(*settings.tags(number), *other, *(routes.tags(port, place[1], name) if port in routed else ())),
-            address=place[0],
-            port=place[1],
-            meta=settings.meta(number),
-        )
-        if not (service.id + name).isprintable():
+    checked = tuple((each, [*checks, stated_check(f"container:{each.id}", "container", status, output)]) for each, checks in instances)
+    return Group(name, checked, "; ".join(dict.fromkeys(mapping.problems)))
+
+
+class _Mapping:
+    """The steps from one container to its instances. Each may add to ``problems``."""
+
+    def __init__(self, container: Container, rules: Rules, around: Surroundings) -> None:
+        self.problems: list[str] = []
+        self._container = container
+        self._rules = rules
+        self._around = around
+        self._settings = Settings(container.config)
+        self._routes = Routes(container.config)
+        holder = around.holder or container
+        self._is_published = any((holder.network_settings.ports or {}).values()) or holder.host_config.network_mode == "host"
+        self._wants_all_ports = self._settings.has_name or (rules.takes_all and self._is_published)
+        image = container.config.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+        self._guess = container.from_compose("service") or image
+        self._name = self._settings.get(0, "NAME") or self._guess
+        self._id = f"{rules.node}:{container.name.removeprefix('/')}"
+
+    def is_taken(self) -> bool:
+        is_one_off = self._container.from_compose("oneoff").lower() == "true"
+        if self._container.state.status not in ALIVE or is_one_off or self._settings.get(0, "IGNORE"):
+            return False
+        if self._wants_all_ports or self._routes.is_enabled:
+            return True
+        if self._routes.is_undecided:
+            self.problems.append("it has labels for Traefik: set traefik.enable to true or false")
+        elif self._settings.is_deliberate and self._is_published:
+            self.problems.append("its settings SERVICE_… have no effect: set SERVICE_NAME, or containers.all")
+        return False
+
+    def instances(self) -> list[_Instance]:
+        settings, routes = self._settings, self._routes
+        settings.check()
+        if not (self._id + self._guess + self._container.project).isprintable():
             raise BadRequest("its name has a control character")
-        checks = name_checks(service, settings.checks(port, *place))
-        instances.append((service, [*checks, stated_check(f"container:{service.id}", "container", status, output)]))
-    return instances, "; ".join(problems)
+        routes.link(self._names())
+        places = self._places(routes.labelled)
+        routed = routes.choose_ports(places.lowest, places.open.keys() | places.on_loopback)
+        self._note_closed(places, routed)
+        found = self._of_ports(places, routed)
+        if not places.is_in_network:
+            routes.note_short_hosts()
+        tags = routes.tags(found.keys(), self._places(routes.labelled | routes.check_ports).open | places.open)
+        instances = [(replace(each, tags=(*each.tags, *tags.get(port, ()))), checks) for port, (each, checks) in found.items()]
+        if None in tags:
+            instances.append((Service(f"{self._id}:labels", f"{self._name}-labels", tags=tuple(tags[None])), []))
+        self.problems += [*routes.problems, *settings.without_effect(found.keys())]
+        return instances
 
+    def _names(self) -> Names:
+        service, project = self._container.from_compose("service"), self._container.project
+        in_docker = normal_name(f"{service}-{project}" if service and project else self._container.name)
+        chosen = next(filter(None, (self._settings.only_for(port, "NAME") for port in (0, *sorted(self._settings.ports)))), "")
+        return Names(chosen or self._guess, in_docker, is_chosen=bool(chosen) or self._settings.has_routes)
 
-def _places(container: Container, rules: Rules, routed: Collection[Port], named: Collection[int]) -> _Places:
-    bindings = container.network_settings.ports or {}
-    if container.host_config.network_mode == "host":
-        address = rules.address
-    elif rules.network:
-        network = (container.network_settings.networks or {}).get(rules.network)
-        address = str(ip_address(network.ipv4 or network.ipv6)) if network is not None and (network.ipv4 or network.ipv6) else ""
-    else:
-        return {_port(key): _outer(bound, rules) for key, bound in bindings.items() if bound}
-    # Every inner port is open, so a label may name one that is not exposed. Podman reports none for the host's network.
-    ports = {*map(_port, (*(container.config.exposed_ports or ()), *bindings)), *routed}
-    ports |= {(number, "tcp") for number in set(named) - {number for number, _ in ports}}
-    return {port: (address, port[0]) for port in ports if address}
+    def _places(self, routed: Collection[Port]) -> Places:
+        return Places(self._container, self._around, self._rules, routed, self._settings.ports)
 
+    def _note_closed(self, places: Places, routed: set[Port]) -> None:
+        """A port without a place is on purpose, unless a label needs it or no other port is left."""
+        settings = self._settings
+        if not self._routes.serves_nothing:
+            self.problems += [places.why_closed(number) for number, _ in sorted(routed - places.open.keys())]
+        for number in sorted(settings.ports - {number for number, _ in places.open}):
+            if not settings.get(number, "IGNORE"):
+                self.problems.append(f"{settings.first_key(number)}: {places.why_closed(number)}")
+        is_expected = settings.is_deliberate or self._routes.is_enabled or places.has_bindings
+        if settings.has_name and is_expected and not places.open and not self.problems:
+            self.problems.append(places.why_closed())
 
-def _port(key: str) -> Port:
-    number, _, protocol = key.partition("/")
-    return int(number), protocol or "tcp"
+    def _of_ports(self, places: Places, routed: set[Port]) -> dict[Port, _Instance]:
+        counted = (self._places(()) if self._routes.is_undecided else places).counted
+        if not self._wants_all_ports:
+            lowest = sorted(counted, key=lambda port: (port[1] != "tcp", port))[:1]
+            counted = counted & self._routes.labelled if self._routes.labelled else set(lowest)
+        named = {port for port in places.open if port[0] in self._settings.ports}
+        ports = set(places.open) if self._wants_all_ports else (counted | routed | named) & places.open.keys()
+        found: dict[Port, _Instance] = {}
+        for port in self._kept(ports, routed | named):
+            has_suffix = len(counted if port in counted else counted | ports) > 1
+            try:
+                found[port] = self._instance(port, places.open[port], {each.id for each, _ in found.values()}, has_suffix=has_suffix)
+            except BadRequest as error:
+                self.problems.append(str(error))
+        return found
 
+    def _kept(self, ports: set[Port], named: set[Port]) -> list[Port]:
+        kept = sorted(port for port in ports if not self._settings.get(port[0], "IGNORE"))
+        if len(kept) > MAX_INSTANCES:
+            self.problems.append(f"it has more than {MAX_INSTANCES} ports, so ranges are left out, except for ports that a label names")
+            kept = [port for port in kept if port in named or not {(port[0] - 1, port[1]), (port[0] + 1, port[1])} & ports]
+        return kept[:MAX_INSTANCES]
 
-def _outer(bindings: Collection[Binding], rules: Rules) -> tuple[str, int] | None:
-    """Docker lists a port once for IPv4 and once for IPv6. The version of the node's address comes first."""
-    for binding in sorted(bindings, key=lambda each: (":" in each.host_ip) != (":" in rules.address)):
-        address = ip_address(binding.host_ip or "::")
-        if not address.is_loopback:
-            return rules.address if address.is_unspecified else str(address), int(binding.host_port)
-    return None
-
-
-def _default_name(container: Container) -> str:
-    image = container.config.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
-    return (container.config.labels or {}).get("com.docker.compose.service") or image
+    def _instance(self, port: Port, place: tuple[str, int], taken: Collection[str], *, has_suffix: bool) -> _Instance:
+        settings, project = self._settings, self._container.project
+        number, protocol = port
+        other = [] if protocol == "tcp" else [protocol]
+        name = settings.get(number, "NAME") or self._guess
+        if has_suffix and not settings.only_for(number, "NAME"):
+            name += f"-{number}"
+        service_id = settings.get(number, "ID")
+        if not service_id or service_id in taken:
+            service_id = ":".join([service_id or self._id, str(number), *other])
+        tags, meta = [*settings.tags(number), *other], settings.meta(number)
+        if project:
+            tags += [] if project in tags else [project]
+            meta["compose-project"] = project
+        if not settings.get(number, "NAME"):
+            tags.append(GUESSED + project)
+        checks = settings.checks(port, *place)
+        check_service_meta(meta, f"port {number}")
+        service = Service(service_id, name, tags=tuple(tags), address=place[0], port=place[1], meta=meta)
+        return service, name_checks(service, checks)
 
 
 def _health(container: Container, signals: Collection[str]) -> tuple[HealthStatus, str]:

@@ -1,5 +1,4 @@
-"""Reads the labels and environment variables of a container: Registrator's (https://gliderlabs.github.io/registrator/latest/user/services/)
-and Traefik's (https://doc.traefik.io/traefik/routing/providers/docker/). Pure.
+"""Reads Registrator's labels and environment variables (https://gliderlabs.github.io/registrator/latest/user/services/). Pure.
 
 An image can set them, so they are a stranger's text. Each function raises ``BadRequest`` with the name of a wrong one.
 """
@@ -7,7 +6,7 @@ An image can set them, so they are a stranger's text. Each function raises ``Bad
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from msgspec.structs import replace
@@ -24,16 +23,20 @@ MAX_SETTINGS: Final = 256
 INTERVAL_S: Final = 10.0
 
 _SCRIPTS: Final = frozenset({"CHECK_SCRIPT", "CHECK_CMD"})
-_CHECKS: Final = frozenset(
-    f"CHECK_{each}"
-    for each in ("HTTP", "HTTPS", "TCP", "GRPC", "GRPC_USE_TLS", "TLS_SKIP_VERIFY", "TTL", "INTERVAL", "TIMEOUT", "INITIAL_STATUS")
-)
-_KNOWN: Final = frozenset({"NAME", "ID", "TAGS", "IGNORE", "CHECK_DEREGISTER_AFTER", *_CHECKS, *_SCRIPTS})
-"""``CHECK_DEREGISTER_AFTER`` has no effect: an instance ends with its container."""
+_PROBES: Final = frozenset({"CHECK_HTTP", "CHECK_HTTPS", "CHECK_TCP", "CHECK_GRPC"})
+_OPTIONS: Final = {
+    "CHECK_HTTP_METHOD": {"CHECK_HTTP"},
+    "CHECK_HTTPS_METHOD": {"CHECK_HTTPS"},
+    "CHECK_GRPC_USE_TLS": {"CHECK_GRPC"},
+    "CHECK_TLS_SKIP_VERIFY": {"CHECK_HTTPS", "CHECK_GRPC"},
+    "CHECK_INTERVAL": {*_PROBES},
+    "CHECK_TIMEOUT": {*_PROBES},
+    "CHECK_INITIAL_STATUS": {*_PROBES, "CHECK_TTL"},
+}
+"""The checks on which each option has an effect."""
+_KNOWN: Final = frozenset({"NAME", "ID", "TAGS", "IGNORE", "CHECK_TTL", "CHECK_DEREGISTER_AFTER", *_PROBES, *_OPTIONS, *_SCRIPTS})
 _SETTING: Final = re.compile(r"SERVICE_(?:([0-9]{1,5})_)?(.+)", re.DOTALL)
-_TRAEFIK_PORT: Final = re.compile(r"traefik\.(http|tcp|udp)\.services\.([^.]+)\.loadbalancer\.server\.port", re.IGNORECASE)
-_TRAEFIK_PART: Final = re.compile(r"traefik\.(http|tcp|udp)\.(services|routers)\.([^.]+)\.(.+)", re.IGNORECASE)
-_BOOLS: Final = {"true": True, "1": True, "false": False, "0": False}
+_FALSE: Final = frozenset({"", "false", "0", "no", "off"})
 
 Port = tuple[int, str]
 """The number within the container, and the protocol."""
@@ -47,22 +50,44 @@ class Settings:
         labels = {key: value for key, value in (config.labels or {}).items() if key.startswith("SERVICE_")}
         self._values: dict[tuple[int, str], str] = {}
         """By port (0: all) and name."""
+        self._unread: set[tuple[int, str]] = set()
+        """Unknown variables that look like settings. Their values may be secrets."""
         for given in (variables, labels):
             for key, value in given.items():
-                found = _SETTING.fullmatch(key)
-                if found and (given is labels or found[2] in _KNOWN):  # other variables may be secrets
-                    self._values[int(found[1] or 0), found[2]] = value
-        self.has_labels = bool(labels)
+                if found := _SETTING.fullmatch(key):
+                    port, name = int(found[1] or 0), found[2].upper()
+                    if given is labels or name in _KNOWN:
+                        self._values[port, name] = value.strip()  # a block of YAML ends with a line break
+                    elif port or name.startswith("CHECK_"):
+                        self._unread.add((port, name))
         self.has_name = any(name == "NAME" and value for (_, name), value in self._values.items())
         self.ports = {port for port, _ in self._values if port}
+        self.has_routes = any(name == "TAGS" and "traefik." in value for (_, name), value in self._values.items())
+        known = {(port, name) for (port, name), value in self._values.items() if value and name in _KNOWN and name != "IGNORE"}
+        self.is_deliberate = bool(known if labels else known - {(0, "NAME"), (0, "ID")})
+        """Whether they are clearly meant for registration. Many images set ``SERVICE_NAME`` for themselves."""
 
     def check(self) -> None:
-        _check_texts({_key(*place): value for place, value in self._values.items()})
-        for port, name in self._values:
-            if name in _SCRIPTS and self._values[port, name]:
-                raise BadRequest(f"{_key(port, name)} is refused: an image must not run commands on its host. Use HEALTHCHECK")
-            if name.startswith("CHECK_") and name not in _KNOWN:  # as metadata, it would leave the instance without its check
-                raise BadRequest(f"{_key(port, name)} is no known setting of a check")
+        check_texts({_key(*place): value for place, value in self._values.items()})
+
+    def without_effect(self, served: Collection[Port]) -> Iterator[str]:
+        """Names the settings that change nothing in the instances with these ports."""
+        for port, name in sorted(self._unread - self._values.keys()):
+            why = "is no known setting of a check" if name.startswith("CHECK_") else "has no effect: write metadata as a label"
+            yield f"{_key(port, name)} {why}"
+        for (port, name), value in self._values.items():
+            concerned = [each for each in served if port in (0, each[0])]
+            if not concerned or value.lower() in _FALSE:
+                continue
+            if name == "CHECK_DEREGISTER_AFTER":
+                yield f"{_key(port, name)} has no effect: an instance ends with its container. Remove it"
+            elif name in _PROBES and all(protocol != "tcp" for _, protocol in concerned):
+                yield f"{_key(port, name)} has no effect without a TCP port: use HEALTHCHECK"
+            elif name in _OPTIONS and not any(self._is_set(number, check) for number, _ in concerned for check in _OPTIONS[name]):
+                yield f"{_key(port, name)} has no effect without {' or '.join(sorted(_OPTIONS[name]))}"
+
+    def first_key(self, port: int) -> str:
+        return min(_key(each, name) for each, name in self._values if each == port)
 
     def get(self, port: int, name: str) -> str:
         return self._values.get((port, name), self._values.get((0, name), ""))
@@ -78,8 +103,9 @@ class Settings:
         return {name.lower(): self.get(port, name) for each, name in self._values if each in (0, port) and name not in _KNOWN}
 
     def checks(self, inner: Port, address: str, outer: int) -> list[Check]:
-        """Returns the checks of one instance. They can reach only its own address: a redirect is not followed."""
+        """Returns the checks of one instance. They can reach only its own address and port, also after a redirect."""
         port, place = inner[0], host_port(address, outer)
+        self._refuse_other_checks(port)
         run = CheckDefinition(
             interval_s=self._seconds(port, "CHECK_INTERVAL") or INTERVAL_S,
             timeout_s=self._seconds(port, "CHECK_TIMEOUT"),
@@ -90,7 +116,9 @@ class Settings:
             if path := self.get(port, name := f"CHECK_{scheme.upper()}"):
                 if not path.startswith("/"):
                     raise self._wrong(port, name, "expected a path that begins with /")
-                found.append(replace(run, http=f"{scheme}://{place}{path}", disable_redirects=True))
+                if not re.fullmatch(r"[A-Za-z]*", method := self.get(port, f"{name}_METHOD")):
+                    raise self._wrong(port, f"{name}_METHOD", "expected a method such as HEAD")
+                found.append(replace(run, http=f"{scheme}://{place}{path}", method=method, disable_redirects=True))
         if self._is_set(port, "CHECK_TCP"):
             found.append(replace(run, tcp=place))
         if self._is_set(port, "CHECK_GRPC"):
@@ -116,60 +144,26 @@ class Settings:
         return seconds
 
     def _is_set(self, port: int, name: str) -> bool:
-        value = _BOOLS.get(self.get(port, name).lower() or "false")
-        if value is None:
-            raise self._wrong(port, name, "expected true or false")
-        return value
+        return self.get(port, name).lower() not in _FALSE
+
+    def _refuse_other_checks(self, port: int) -> None:
+        for each, name in self._values:
+            if each not in (0, port):
+                continue
+            if name in _SCRIPTS and self.get(port, name):
+                raise BadRequest(f"{_key(each, name)} is refused: an image must not run commands on its host. Use HEALTHCHECK")
+            if name.startswith("CHECK_") and name not in _KNOWN:  # as metadata, it would leave the instance without its check
+                raise BadRequest(f"{_key(each, name)} is no known setting of a check")
 
     def _wrong(self, port: int, name: str, reason: str) -> BadRequest:
         return BadRequest(f"{_key(port if (port, name) in self._values else 0, name)}: {reason}")
-
-
-class Routes:
-    """Traefik's labels."""
-
-    def __init__(self, config: Config) -> None:
-        # A long rule is often written on several lines.
-        self._labels = {
-            key: " ".join(value.strip().splitlines()) for key, value in (config.labels or {}).items() if key.startswith("traefik.")
-        }
-        self.is_enabled = _BOOLS.get(self._labels.get("traefik.enable", "").lower(), False)
-
-    def check(self) -> None:
-        _check_texts(self._labels)
-
-    def ports(self) -> dict[tuple[str, str], Port]:
-        """Returns the inner port of each of Traefik's services that names one, by its protocol and name."""
-        ports = {}
-        for key, value in self._labels.items():
-            if self.is_enabled and (found := _TRAEFIK_PORT.fullmatch(key)):
-                if not re.fullmatch(r"[0-9]{1,5}", value):
-                    raise BadRequest(f"{key}: expected the number of a port")
-                ports[found[1].lower(), found[2]] = int(value), "udp" if found[1].lower() == "udp" else "tcp"
-        return ports
-
-    def tags(self, inner: Port, outer: int, name: str) -> list[str]:
-        """Returns the tags of the instance ``name``, without the services on other ports and their routers."""
-        ports = self.ports()
-        parts = {key: (found[1].lower(), found[2].lower(), found[3]) for key in self._labels if (found := _TRAEFIK_PART.fullmatch(key))}
-        targets = {part: self._labels[key] for key, part in parts.items() if key.lower().endswith(f".routers.{part[2].lower()}.service")}
-        tags = []
-        for key, value in sorted(self._labels.items()):
-            protocol, kind, own = part = parts.get(key, ("", "", ""))
-            if ports.get((protocol, own if kind == "services" else targets.get(part, "")), inner) != inner:
-                continue
-            if not _TRAEFIK_PORT.fullmatch(key):
-                tags.append(f"{key}={value}")
-            elif (own != name or len(ports) > 1) and list(parts.values()).count(part) == 1:
-                tags.append(f"{key}={outer}")  # without any label, Traefik would not know the service that routers name
-        return tags
 
 
 def _key(port: int, name: str) -> str:
     return f"SERVICE_{port}_{name}" if port else f"SERVICE_{name}"
 
 
-def _check_texts(texts: Mapping[str, str]) -> None:
+def check_texts(texts: Mapping[str, str]) -> None:
     if len(texts) > MAX_SETTINGS or sum(len(key) + len(value) for key, value in texts.items()) > MAX_CHARACTERS:
         raise BadRequest(f"it has more than {MAX_SETTINGS} labels for rostra, or they have more than {MAX_CHARACTERS} characters")
     for key, value in texts.items():

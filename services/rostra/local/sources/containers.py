@@ -20,9 +20,12 @@ from rostra.common.model.catalog import HealthStatus
 from rostra.local.checks.dialing import DialError, reason
 from rostra.local.checks.docker_engine import DockerEngine, Lines
 from rostra.local.records import STATED
-from rostra.local.sources.container_answers import Container, Event
-from rostra.local.sources.container_instances import ALIVE, Rules, group_of
+from rostra.local.sources.container_answers import ALIVE, Container, Event, Surroundings
+from rostra.local.sources.container_clashes import Clashes
+from rostra.local.sources.container_instances import group_of
+from rostra.local.sources.container_places import Rules
 from rostra.local.sources.container_reach import closed_instances, has_address, with_closed, without_ports_of_machine
+from rostra.local.sources.container_surroundings import surroundings_of
 from rostra.local.sources.feed import Group, Receiver, doubted
 
 LIST_S: Final = 30.0
@@ -53,8 +56,9 @@ class Containers:
 
     name = "docker"
 
-    def __init__(self, engine: DockerEngine, rules: Rules, token: str = "") -> None:
+    def __init__(self, engine: DockerEngine, rules: Rules, token: str = "", clashes: Clashes | None = None) -> None:
         self.token = token
+        self._clashes = clashes
         self._engine = engine
         self._rules = rules
 
@@ -62,6 +66,8 @@ class Containers:
         known = _Known(self._rules.address, receiver)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(known.probe_in_silence(), name="containers: ports")
+            if self._clashes is not None:
+                tasks.create_task(self._clashes.run(known.groups.values), name="containers: clashes")
             while True:
                 try:
                     await _Connection(self._engine, self._rules, known).run()
@@ -78,6 +84,7 @@ class _Known:
         """Every living container by ID, also those without instances."""
         self.containers: dict[str, Container] = {}
         """The last successful inspection of each."""
+        self.surroundings: dict[str, Surroundings] = {}
         self._node_address = node_address
         self._receiver = receiver
         self._owner: tuple[str, Container] | None = None
@@ -86,10 +93,18 @@ class _Known:
         self._closed: set[str] = set()
         """IDs of the instances whose port was closed at the last try in this silence."""
 
-    def keep(self, container_id: str, container: Container) -> None:
+    def keep(self, container_id: str, container: Container, around: Surroundings) -> None:
         self.containers[container_id] = container
+        self.surroundings[container_id] = around
         if has_address(container, self._node_address):
             self._owner = container_id, container
+
+    def guests_of(self, container_id: str) -> list[str]:
+        """Returns the containers that use the network of this one. Docker keeps a name if it was given one."""
+        holder = self.containers.get(container_id)
+        name = holder.name.removeprefix("/") if holder is not None else ""
+        guests = ((key, each.holder_id) for key, each in self.containers.items() if each.holder_id)
+        return [key for key, wanted in guests if wanted == name or container_id.startswith(wanted)]
 
     def deliver(self) -> None:
         self._is_silent.clear()
@@ -225,6 +240,10 @@ class _Connection:
             self._tasks.create_task(self._follow(container_id), name="containers: inspection")
         return self._named[container_id]
 
+    def _look_at_guests(self, container_id: str) -> None:
+        for guest_id in self._known.guests_of(container_id):
+            self._look_at(guest_id).set()
+
     async def _follow(self, container_id: str) -> None:
         named = self._named[container_id]
         while True:
@@ -260,7 +279,12 @@ class _Connection:
                 container = msgspec.json.decode(tail.data, type=Container)
                 if container.state.status not in ALIVE:
                     return None
-                self._known.keep(container_id, container)
+                async with asyncio.timeout(INSPECT_S):
+                    around = await surroundings_of(container, self._engine)
+                before = self._known.containers.get(container_id)
+                self._known.keep(container_id, container, around)
+                if container != before:
+                    self._look_at_guests(container_id)
                 return self._group(container_id)
             why = f"status {response.status}"
         except TimeoutError:
@@ -272,7 +296,8 @@ class _Connection:
         return replace(group, problem=f"the engine cannot inspect it: {why}")
 
     def _group(self, container_id: str) -> Group:
-        return group_of(self._known.containers[container_id], self._rules, self._signals.get(container_id, ()))
+        signals = self._signals.get(container_id, ())
+        return group_of(self._known.containers[container_id], self._rules, signals, self._known.surroundings[container_id])
 
     def _last(self, container_id: str) -> Group:
         return self._groups.get(container_id) or Group(f"container {container_id[:12]}")
@@ -281,7 +306,9 @@ class _Connection:
         is_news = group != self._groups.get(container_id)
         if group is None:
             self._groups.pop(container_id, None)
-            self._known.containers.pop(container_id, None)
+            if container_id in self._known.containers:
+                self._look_at_guests(container_id)
+                del self._known.containers[container_id], self._known.surroundings[container_id]
             self._signals.pop(container_id, None)
         elif is_news:
             self._groups.pop(container_id, None)  # if two have one name for a moment, the later one counts

@@ -8,8 +8,9 @@ import msgspec
 import pytest
 
 from rostra.common.model.catalog import CheckDefinition, HealthStatus, Service
-from rostra.local.sources.container_answers import Container
-from rostra.local.sources.container_instances import Rules, group_of
+from rostra.local.sources.container_answers import Container, Surroundings
+from rostra.local.sources.container_instances import group_of
+from rostra.local.sources.container_places import Rules
 from rostra.local.sources.feed import Group
 
 from .recorded_engine import recorded
@@ -18,8 +19,16 @@ HERE = "10.0.0.1"
 PORT = "traefik.http.services.{}.loadbalancer.server.port".format
 
 
-def mapped(answer: dict[str, Any], *signals: str, **rules: Any) -> Group:
-    return group_of(msgspec.json.decode(msgspec.json.encode(answer), type=Container), Rules("n1", HERE, **rules), signals)
+def decoded(answer: dict[str, Any]) -> Container:
+    return msgspec.json.decode(msgspec.json.encode(answer), type=Container)
+
+
+def mapped(answer: dict[str, Any], *signals: str, around: Surroundings | None = None, **rules: Any) -> Group:
+    return group_of(decoded(answer), Rules("n1", HERE, **rules), signals, around or Surroundings())
+
+
+def routes(group: Group) -> dict[str, list[str]]:
+    return {each.name: [tag.removeprefix("traefik.http.") for tag in each.tags if ".http." in tag] for each, _ in group.services}
 
 
 def places(group: Group) -> list[str]:
@@ -39,8 +48,9 @@ def test_all_takes_each_published_port_but_none_on_loopback() -> None:
     assert mapped(recorded("many")) == Group("container many")
     group = mapped(recorded("many", {"SERVICE_CHECK_TCP": "true", "SERVICE_443_NAME": "tls"}), takes_all=True)
     assert places(group) == [f"busybox-53 n1:many:53:udp {HERE}:5353", "tls n1:many:443 10.77.0.11:8443"]
-    assert [(service.tags, len(checks)) for service, checks in group.services] == [(("udp",), 1), ((), 2)]
-    assert group.problem == "port 9000 is bound to loopback, where no other machine reaches it"
+    assert [(service.tags, len(checks)) for service, checks in group.services] == [(("udp", "name-guessed-in="), 1), ((), 2)]
+    assert group.problem == ""
+    assert "SERVICE_9000_NAME: port 9000 is bound to loopback" in mapped(recorded("many", {"SERVICE_9000_NAME": "admin"})).problem
     assert mapped(recorded("many", {"SERVICE_9000_IGNORE": "1"}), takes_all=True).problem == ""
     assert mapped(recorded("many", {"SERVICE_IGNORE": "yes", "SERVICE_443_NAME": "tls"}), takes_all=True) == Group("container many")
 
@@ -48,7 +58,9 @@ def test_all_takes_each_published_port_but_none_on_loopback() -> None:
 def test_a_network_gives_its_address_and_the_inner_ports() -> None:
     group = mapped(recorded("many", {"SERVICE_NAME": "m"}), network="shop")
     assert [(each.address, each.port) for each, _ in group.services] == [("10.89.0.2", port) for port in (53, 443, 7000, 9000)]
-    assert mapped(recorded("web"), network="shop") == Group("container web", problem="it has no port in the network shop")
+    assert mapped(recorded("web"), network="shop") == Group(
+        "container web", problem="it is not in the network shop of containers.network: connect it"
+    )
 
 
 def test_the_hosts_network_gives_the_exposed_ports_and_those_that_a_label_names() -> None:
@@ -120,22 +132,96 @@ def test_the_stop_signal_is_that_of_the_container() -> None:
     assert [mapped(answer, each).services[0][1][-1].status.value for each in ("3", "15")] == ["critical", "passing"]
 
 
-def test_traefiks_port_selects_the_instance_and_is_dropped() -> None:
-    tags = ("traefik.enable=true", "traefik.http.routers.front.rule=Host(`shop.example`)")
-    [(service, _)] = mapped(recorded("shop-front-1")).services
-    assert (service.name, service.port, service.tags) == ("front", 34749, tags)
-    both = mapped(recorded("shop-front-1", {"SERVICE_80_NAME": "front"})).services
-    assert [(each.name, each.tags) for each, _ in both] == [("front", tags), ("front-9090", ())]
-    without = recorded("shop-front-1", {"traefik.http.routers.front.rule": "Host(`shop.example`)\n"})
-    del without["Config"]["Labels"][PORT("front")]
-    assert mapped(without) == mapped(recorded("shop-front-1"))
+@pytest.mark.parametrize("has_enable", [True, False])
+def test_traefiks_port_selects_the_instance(has_enable: bool) -> None:
+    answer = recorded("shop-front-1", {"SERVICE_80_NAME": "front"})
+    if not has_enable:
+        del answer["Config"]["Labels"]["traefik.enable"]
+    tags = ["routers.front.rule=Host(`shop.example`)", "routers.front.service=front", "services.front.loadbalancer.passhostheader=true"]
+    assert routes(mapped(answer)) == {"front": tags, "front-9090": []}
 
 
-def test_two_of_traefiks_services_keep_their_names_and_their_own_routers() -> None:
-    labels = {PORT("admin"): "9090", "traefik.http.routers.a.service": "admin", "traefik.http.routers.front.service": "front"}
-    front, admin = (each.tags[1:] for each, _ in mapped(recorded("shop-front-1", labels)).services)
-    assert admin == ("traefik.http.routers.a.service=admin", f"{PORT('admin')}=43597")
-    assert [each.partition("=")[2] for each in front] == ["Host(`shop.example`)", "front", "34749"]
+def test_the_pool_has_the_name_of_the_project_and_the_instance_does_not() -> None:
+    answer = recorded("shop-front-1", {"traefik.http.routers.front.rule": "Host(`shop.example`)\n"})
+    del answer["Config"]["Labels"][PORT("front")]
+    [(service, _)] = mapped(answer).services
+    assert (service.name, service.port, service.tags[0], service.meta) == ("front", 34749, "shop", {"compose-project": "shop"})
+    assert routes(mapped(answer))["front"][:2] == [
+        "routers.front_docker.rule=Host(`shop.example`)",
+        "routers.front_docker.service=front-shop",
+    ]
+
+
+def test_a_port_for_a_second_protocol_does_not_rename_the_first() -> None:
+    group = mapped(recorded("shop-front-1", {PORT("front"): "9090", "traefik.tcp.routers.a.rule": "HostSNI(`*`)"}))
+    assert [(each.name, each.port) for each, _ in group.services] == [("front-80", 34749), ("front", 43597)]
+
+
+def test_a_service_without_a_router_gets_none_from_traefik() -> None:
+    found = routes(mapped(recorded("shop-front-1", {PORT("admin"): "9090", "traefik.http.routers.front.service": "front@docker"})))
+    assert "routers.front.service=front@consulcatalog" in found["front-80"]
+    assert found["front-9090"][1:] == ["routers.rostra-none.service=noop@internal", "services.admin.loadbalancer.passhostheader=true"]
+
+
+@pytest.mark.parametrize(("driver", "found"), [("overlay", 1), ("macvlan", 1), ("bridge", 0)])
+def test_a_network_that_spans_machines_needs_no_published_port(driver: str, found: int) -> None:
+    answer = recorded("many", {"traefik.enable": "true", PORT("a"): "7000"})
+    assert places(mapped(answer, around=Surroundings(network="shop", driver=driver))) == ["busybox n1:many:7000 10.89.0.2:7000"] * found
+
+
+def test_a_one_off_container_is_no_instance() -> None:
+    assert mapped(recorded("web", {"com.docker.compose.oneoff": "True"})) == Group("container web")
+
+
+def test_a_container_of_a_pod_has_only_its_own_ports() -> None:
+    infra = recorded("shop-front-1")
+    answer = infra | {"Name": "/a", "Config": {"Labels": {"SERVICE_NAME": "front"}}, "HostConfig": {"NetworkMode": "container:1"}}
+    assert places(mapped(answer, around=Surroundings(decoded(infra), ("80/tcp",)))) == [f"front-80 n1:a:80 {HERE}:34749"]
+    unknown = mapped(answer, around=Surroundings(decoded(infra)))
+    assert unknown == Group("container a", problem="it exposes no port of its own: set SERVICE_<port>_NAME")
+
+
+@pytest.mark.parametrize("is_label", [True, False])
+def test_registrators_spellings(is_label: bool) -> None:
+    given = {"SERVICE_check_https": "/h\n", "SERVICE_CHECK_HTTPS_METHOD": "POST", "SERVICE_CHECK_TCP": "yes"}
+    answer = recorded("sick", given if is_label else {})
+    answer["Config"]["Env"] = [] if is_label else [f"{key}={value}" for key, value in given.items()]
+    [(service, (http, tcp, _))] = mapped(answer).services
+    place = f"{HERE}:{service.port}"
+    assert (http.definition.http, http.definition.method, tcp.definition.tcp) == (f"https://{place}/h", "POST", place)
+
+
+def test_one_id_for_two_protocols_and_a_range_of_exposed_ports() -> None:
+    answer = recorded("host", {"SERVICE_53_ID": "dns1"})
+    answer["Config"]["ExposedPorts"] = {"53/tcp": {}, "53/udp": {}, "91-92/tcp": {}, "odd": {}}
+    assert [each.id for each, _ in mapped(answer).services] == ["dns1", "dns1:53:udp", "n1:host:91", "n1:host:92"]
+
+
+@pytest.mark.parametrize("key", ["CHECK_SCRIPT", "CHECK_HTTP", "CHECK_HTPP", "A.B"])
+def test_a_wrong_setting_of_one_port_costs_only_that_port(key: str) -> None:
+    group = mapped(recorded("shop-front-1", {"SERVICE_NAME": "a", f"SERVICE_9090_{key}": "x"}))
+    assert (list(routes(group)), "9090" in group.problem) == (["a-80"], True)
+
+
+@pytest.mark.parametrize("key", ["8080_CHECK_HTTP", "81_NAME", "CHECK_DOCKER", "80_REGION", "CHECK_DEREGISTER_AFTER", "CHECK_GRPC_USE_TLS"])
+def test_a_variable_without_effect_is_named_without_its_value(key: str) -> None:
+    answer = recorded("web")
+    answer["Config"]["Env"].append(f"SERVICE_{key}=/secret")
+    group = mapped(answer)
+    assert group.services == mapped(recorded("web")).services
+    assert (group.problem.startswith(f"SERVICE_{key}"), "secret" in group.problem) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "problem"),
+    [
+        ("middlewares.a.forwardauth.address", "http://login:9091/verify", "only its own network knows login"),
+        ("services.front.loadbalancer.healthcheck.port", "81", "publish port 81"),
+    ],
+)
+def test_an_inner_address_that_cannot_be_translated_is_named(key: str, value: str, problem: str) -> None:
+    group = mapped(recorded("shop-front-1", {f"traefik.http.{key}": value}))
+    assert (list(routes(group)), problem in group.problem) == (["front"], True)
 
 
 @pytest.mark.parametrize(
@@ -148,12 +234,15 @@ def test_two_of_traefiks_services_keep_their_names_and_their_own_routers() -> No
         ({"SERVICE_NAME": "a\x1b[2J"}, "SERVICE_NAME has a control character"),
         ({"SERVICE_80_CHECK_INTERVAL": "10"}, 'SERVICE_80_CHECK_INTERVAL: "10" is not a duration'),
         ({"SERVICE_CHECK_TTL": "-1s"}, "SERVICE_CHECK_TTL: expected a duration above 0"),
-        ({"SERVICE_CHECK_TCP": "other.example:22"}, "SERVICE_CHECK_TCP: expected true or false"),
+        ({"SERVICE_CHECK_HTTP_METHOD": "GET /x"}, "SERVICE_CHECK_HTTP_METHOD: expected a method"),
         ({"SERVICE_CHECK_INITIAL_STATUS": "fine"}, "SERVICE_CHECK_INITIAL_STATUS: expected passing"),
         ({"SERVICE_TAGS": "a," * 20_000}, "more than 32768 characters"),
         ({f"traefik.{number}": "" for number in range(300)}, "more than 256 labels"),
         ({"traefik.enable": "true", PORT("a"): "http"}, "expected the number of a port"),
-        ({"SERVICE_NAME": "", "traefik.enable": "true", PORT("a"): "81"}, "port 81 of Traefik's labels is not published"),
+        ({"SERVICE_NAME": "", "traefik.enable": "true", PORT("a"): "81"}, 'containers.network = "podman"'),
+        ({"SERVICE_NAME": "", "traefik.enable": "true", PORT("a"): "8080"}, "port 8080 is the published one: name the inner port, 80"),
+        ({"SERVICE_NAME": "", PORT("a"): "80"}, "set traefik.enable"),
+        ({"SERVICE_NAME": ""}, "set SERVICE_NAME, or containers.all"),
     ],
 )
 def test_a_wrong_label_leaves_the_container_out_and_is_named(labels: dict[str, str], problem: str) -> None:
@@ -162,7 +251,8 @@ def test_a_wrong_label_leaves_the_container_out_and_is_named(labels: dict[str, s
     assert problem in group.problem
 
 
-def test_a_range_of_ports_is_too_many() -> None:
+def test_a_large_range_of_ports_does_not_cost_the_others() -> None:
     answer = recorded("web")
-    answer["NetworkSettings"]["Ports"] = {f"{number}/udp": [{"HostPort": str(number)}] for number in range(1000, 2000)}
-    assert mapped(answer) == Group("container web", problem="it has 1000 ports; at most 64 are registered")
+    answer["NetworkSettings"]["Ports"] |= {f"{number}/udp": [{"HostPort": str(number)}] for number in range(1000, 2000)}
+    group = mapped(answer)
+    assert (places(group), "more than 64 ports" in group.problem) == ([f"web-80 n1:web:80 {HERE}:8080"], True)

@@ -12,7 +12,7 @@ import pytest
 
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker_engine import DockerEngine
-from rostra.local.sources.container_instances import Rules
+from rostra.local.sources.container_places import Rules
 from rostra.local.sources.containers import AGAIN_S, INSPECT_S, LIST_S, PROBE_S, RECONNECT_S, Containers
 from rostra.local.sources.feed import Group
 from tests.support.virtual_time import skip
@@ -131,6 +131,18 @@ async def test_a_container_that_dies_is_gone_before_the_engine_can_inspect_it(en
         engine.statuses[f"/containers/{id_of('a')}/json"] = 0
         engine.announce("die", "a")
         await until(seen.has(b="passing"))
+
+
+async def test_a_container_follows_the_one_whose_network_it_uses(engine: RecordedEngine, folder: Path) -> None:
+    engine.containers[id_of("b")] |= {"HostConfig": {"NetworkMode": f"container:{id_of('a')}"}, "NetworkSettings": {}}
+    async with following(engine, folder) as seen:
+        await until(seen.has(a="passing", b="passing"))
+        del engine.containers[id_of("a")]
+        engine.announce("die", "a")
+        await until(lambda: "whose network it uses has ended" in seen.lists[-1]["b"])
+        engine.add("a")["State"]["StartedAt"] = "2099-01-01T00:00:00.123456789Z"
+        engine.announce("start", "a")
+        await until(seen.has(a="passing", b="it has lost its network in a restart of a: restart it too"))
 
 
 async def test_huge_labels_cost_only_their_container(engine: RecordedEngine, folder: Path) -> None:

@@ -1,0 +1,138 @@
+"""Reports what is wrong only between containers: a guessed name in two projects, and one of Traefik's items with two definitions or none.
+
+The other container may be on any machine. The list of services has all tags of each service, so this one topic is enough.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from typing import Final
+
+from rostra.common.model.catalog import ServiceSummary
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import SERVICES
+from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.telemetry import troubles
+from rostra.errors import RostraError
+from rostra.local.sources.container_instances import GUESSED
+from rostra.local.sources.container_routes import LABEL, REFERENCE, RENAMED, normal_name
+from rostra.local.sources.feed import RETRY_S, Group, printable
+from rostra.views.activity import IS_BACKGROUND
+from rostra.views.reader import Reader, Reading
+
+log = logging.getLogger("rostra.local")
+
+PAUSE_S: Final = 1.0
+"""Between two comparisons. In a large cluster, the list changes all the time."""
+
+
+class Clashes:
+    """Compares this machine's containers with the catalog. ``secret`` returns the token that registers them."""
+
+    def __init__(self, reader: Reader, secret: Callable[[], str]) -> None:
+        self._reader = reader
+        self._secret = secret
+
+    async def run(self, present: Callable[[], Iterable[Group]]) -> None:
+        """Runs until it is cancelled. While the catalog cannot be read, the last result stays."""
+        IS_BACKGROUND.set(True)
+        compared = None
+        while True:
+            groups = [group for group in present() if _can_clash(group)]
+            try:
+                with acting_for(self._secret()):
+                    view = (await self._reader.read((SERVICES,), Consistency.STALE)).views[0] if groups else None
+                    index = view.index if view is not None else 0
+                    if compared != (index, groups):
+                        compared = index, groups
+                        services = [each for each in view.values() if isinstance(each, ServiceSummary)] if view is not None else []
+                        for kind, texts in (await clashes(groups, services)).items():
+                            _report(kind, texts)
+                    if groups:
+                        await self._reader.wait((SERVICES,), partial(_has_moved, index), timeout_s=RETRY_S)
+            except RostraError as error:
+                log.debug("containers cannot be compared with the catalog", extra={"reason": error})
+            await asyncio.sleep(PAUSE_S)
+
+
+async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -> dict[str, list[str]]:
+    """Returns sentences, by the kind of trouble."""
+    time_slice = TimeSlice()
+    listed = {each.name.lower(): each.tags for each in services}
+    guessed = set()
+    own: dict[str, dict[str, list[str]]] = {}  # the containers, by key and value
+    missing: dict[str, str] = {}  # a container that refers to each item
+    for group in groups:
+        if time_slice.is_over():
+            await time_slice.next()
+        for service, _ in group.services:
+            if not set(service.tags).issubset(listed.get(service.name.lower(), ())):  # it has not reached the catalog yet
+                continue
+            for key, value in _definitions(service.tags):
+                own.setdefault(key, {}).setdefault(value, []).append(group.name)
+                missing |= dict.fromkeys(_references(key, value), group.name)
+            if _projects(service.tags):
+                guessed.add(service.name.lower())
+    shared = []
+    differing: dict[str, str] = {}
+    for summary in services:
+        if time_slice.is_over():
+            await time_slice.next()
+        if summary.name.lower() in guessed and len(projects := _projects(summary.tags)) > 1:
+            shared.append(f"{summary.name} is in the projects {' and '.join(projects)}.")
+        for item in _items(summary) if missing else ():
+            missing.pop(item, None)
+        for key, value in _definitions(summary.tags):
+            for other in own.get(key, {}).keys() - {value}:
+                differing |= {name: f"{name}: {key} differs in an instance of {summary.name}." for name in own[key].pop(other)}
+    differing |= {name: f"{name}: no registered container defines {item}." for item, name in missing.items()}
+    return {"shared_name": shared, "route_clash": sorted(differing.values())}
+
+
+def _can_clash(group: Group) -> bool:
+    return any(tag.startswith((GUESSED, "traefik.")) for service, _ in group.services for tag in service.tags)
+
+
+def _projects(tags: Iterable[str]) -> list[str]:
+    return sorted(tag.removeprefix(GUESSED) or "(none)" for tag in tags if tag.startswith(GUESSED))
+
+
+def _definitions(tags: Sequence[str]) -> Iterable[tuple[str, str]]:
+    """Yields the labels in which all containers must agree."""
+    for tag in tags if "traefik.enable=false" not in tags else ():
+        key, _, value = tag.partition("=")
+        if (found := LABEL.fullmatch(key)) and not found[4].lower().startswith("loadbalancer.server."):
+            key = f"traefik.{found[1].lower()}.{found[2].lower()}.{found[3].removesuffix(RENAMED)}.{found[4].lower()}"
+            yield key, value.replace(", ", ",")
+
+
+def _references(key: str, value: str) -> Iterable[str]:
+    """Yields the items that a label expects in the catalog."""
+    _, protocol, _, _, field = key.split(".", 4)
+    for each in value.split(",") if REFERENCE.fullmatch(field) else ():
+        name, _, provider = each.strip().partition("@")
+        if provider == "consulcatalog":
+            yield f"{protocol}.{'middlewares' if 'middlewares' in field else 'services'}.{name}"
+
+
+def _items(summary: ServiceSummary) -> Iterable[str]:
+    """Yields the items that a service defines, or that Traefik may make up for it."""
+    for protocol in ("http", "tcp", "udp"):
+        yield f"{protocol}.services.{normal_name(summary.name)}"
+    for found in filter(None, map(LABEL.fullmatch, summary.tags)):
+        yield f"{found[1].lower()}.{found[2].lower()}.{found[3]}"
+
+
+def _report(kind: str, texts: Sequence[str]) -> None:
+    if texts:
+        troubles.report(kind, printable(" ".join(texts)) + (f" In all: {len(texts):,}." if len(texts) > 1 else ""))
+    else:
+        troubles.clear(kind)
+
+
+def _has_moved(index: int, reading: Reading) -> bool:
+    return reading.views[0].index != index

@@ -1,0 +1,135 @@
+"""Where other machines reach the ports of a container. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from ipaddress import ip_address
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.errors import BadRequest
+from rostra.local.sources.container_answers import Binding, Container, Surroundings
+from rostra.local.sources.container_labels import Port
+
+MAX_INSTANCES: Final = 64
+"""Of one container. A range of published ports can have thousands."""
+ROUTED_DRIVERS: Final = frozenset({"overlay", "macvlan", "ipvlan"})
+"""Networks of these drivers span machines."""
+
+
+class Rules(Struct, frozen=True):
+    """``node`` and ``address`` are those of this node. The others are the settings ``containers.all`` and ``containers.network``."""
+
+    node: str
+    address: str
+    takes_all: bool = False
+    network: str = ""
+
+
+class Places:
+    """``routed`` are the inner ports that Traefik's labels name, and ``named`` those of Registrator's. Raises ``BadRequest``, and
+    ``ValueError`` for a wrong port or address."""
+
+    def __init__(self, container: Container, around: Surroundings, rules: Rules, routed: Collection[Port], named: Collection[int]) -> None:
+        self._rules = rules
+        self._around = around
+        self._holder = _holder(container, around)
+        self._is_guest = self._holder is not container
+        listed = container.network_settings.ports or {}
+        bindings = {port: bound for key, bound in (self._holder.network_settings.ports or {}).items() if bound for port in _ports([key])}
+        own = _ports([*(container.config.exposed_ports or ()), *(around.image_ports if self._is_guest else listed)])
+        own |= {port for port in bindings if port[0] in named}
+        self.lowest = min(_ports(listed), default=(0, ""))[0]
+        """The port that Traefik's Docker provider takes by default; 0: none."""
+        self.open: dict[Port, tuple[str, int]] = {}
+        self.on_loopback: set[Port] = set()
+        self.has_bindings = bool(bindings)
+        self.is_in_network = False
+        """Whether clients connect to the container's own address."""
+
+        # Where every inner port is open, a label may name one that is not exposed. Podman reports none for the host's network.
+        own |= set(routed)
+        own |= {(number, "tcp") for number in set(named) - {number for number, _ in own}}
+        if self._is_guest and not own and len(bindings) == 1 and not rules.takes_all:
+            own = set(bindings)
+        self.counted = own | _ports(listed)
+        """The ports that decide whether names end in a port. Names stay the same if one of these is on loopback, or a neighbour's."""
+        self._own = own
+        if self._holder.host_config.network_mode == "host":
+            self.open = {port: (rules.address, port[0]) for port in own}
+        elif rules.network:
+            self._open_in(rules.network if self._address_in(rules.network) else self._routed_network, own)
+        else:
+            self._open_published({port: bound for port, bound in bindings.items() if port in own})
+            self._open_in(
+                self._routed_network, {port for port in own if not self.open or port in routed or port[0] in (self.lowest, *named)}
+            )
+            self.counted = _ports(key for key, bound in listed.items() if bound) or set(self.open)
+
+    def why_closed(self, number: int = 0) -> str:
+        """Says why an inner port has no place, with the way out. 0: any port."""
+        subject = f"port {number}" if number else "its port"
+        networks = sorted(self._holder.network_settings.networks or ())
+        if inner := next((port[0] for port, place in self.open.items() if place[1] == number != port[0]), 0):
+            return f"{subject} is the published one: name the inner port, {inner}"
+        if bound := sorted(port[0] for port in self.on_loopback if number in (0, port[0])):
+            return f"port {bound[0]} is bound to loopback, where no other machine reaches it: publish it without 127.0.0.1"
+        is_host = self._holder.host_config.network_mode == "host"
+        if self._rules.network and not is_host and not self.is_in_network:
+            return f"it is not in the network {self._rules.network} of containers.network: connect it"
+        if not self._own and (self._is_guest or is_host or self.is_in_network):
+            return "it exposes no port of its own: set SERVICE_<port>_NAME"
+        network = self._around.network if self._around.network in networks else next(iter(networks), "NAME")
+        where = f" of {self._holder.name.removeprefix('/')}" if self._is_guest else ""
+        return (
+            f'{subject} is not published: add it to the ports{where}, or set containers.network = "{network}" if clients reach that network'
+        )
+
+    @property
+    def _routed_network(self) -> str:
+        return self._around.network if self._around.driver in ROUTED_DRIVERS else ""
+
+    def _address_in(self, name: str) -> str:
+        network = (self._holder.network_settings.networks or {}).get(name)
+        return str(ip_address(network.ipv4 or network.ipv6)) if network is not None and (network.ipv4 or network.ipv6) else ""
+
+    def _open_in(self, network: str, ports: Iterable[Port]) -> None:
+        if address := self._address_in(network):
+            self.is_in_network = True
+            self.open = {port: (address, port[0]) for port in ports} | self.open
+
+    def _open_published(self, bindings: dict[Port, list[Binding]]) -> None:
+        """Docker lists a port once for IPv4 and once for IPv6. The version of the node's address comes first."""
+        for port, bound in bindings.items():
+            for binding in sorted(bound, key=lambda each: (":" in each.host_ip) != (":" in self._rules.address)):
+                address = ip_address(binding.host_ip or "::")
+                if not address.is_loopback:
+                    self.open[port] = self._rules.address if address.is_unspecified else str(address), int(binding.host_port)
+                    break
+            else:
+                self.on_loopback.add(port)
+
+
+def _holder(container: Container, around: Surroundings) -> Container:
+    """Returns the container that has the addresses and publishes the ports."""
+    if not container.holder_id:
+        return container
+    if around.holder is None:
+        raise BadRequest("the container whose network it uses has ended: start that one, then recreate this one")
+    began, other = container.state.started_at, around.holder.state.started_at
+    if began and other and other.timestamp() > began.timestamp() and around.holder.host_config.network_mode != "host":
+        raise BadRequest(f"it has lost its network in a restart of {around.holder.name.removeprefix('/')}: restart it too")
+    return around.holder
+
+
+def _ports(keys: Iterable[str]) -> set[Port]:
+    """Reads ``80/tcp`` and ``9091-9092/tcp``. Ranges are cut once there are too many ports, and other texts are no ports."""
+    ports: set[Port] = set()
+    for key in keys:
+        numbers, _, protocol = key.partition("/")
+        first, _, last = numbers.partition("-")
+        if first.isdecimal() and (last or first).isdecimal():
+            most = 1 if len(ports) > MAX_INSTANCES else MAX_INSTANCES + 1
+            ports.update((number, protocol or "tcp") for number in range(int(first), int(last or first) + 1)[:most])
+    return ports

@@ -1,0 +1,255 @@
+"""Translates the labels for Traefik's Docker provider into tags for its catalog provider (docs/design/local.md#traefiks-labels). Pure.
+
+Both providers fill in what the labels leave open, but one does it for a container, and the other for each instance. So the tags leave
+nothing open: each router names its service, and each instance names the services that it serves.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.errors import BadRequest
+from rostra.local.sources.container_answers import Config
+from rostra.local.sources.container_labels import Port, check_texts
+
+LABEL: Final = re.compile(r"traefik\.(http|tcp|udp)\.(routers|services|middlewares)\.([^.]+)\.(.+)", re.IGNORECASE)
+RENAMED: Final = "_docker"
+"""Ends the name of a router that an agent of 0.4 links to another service. Traefik drops a router that has two definitions."""
+PORT: Final = "loadbalancer.server.port"
+
+_URL: Final = "loadbalancer.server.url"
+_CHECK: Final = "loadbalancer.healthcheck."
+_CHECK_PORT: Final = f"{_CHECK}port"
+REFERENCE: Final = re.compile(r"(.+\.)?(middlewares|service|fallback|services\[\d+\]\.name|mirrors\[\d+\]\.name)(\[\d+\])?")
+_OF_DOCKER: Final = re.compile(r"@docker(?=\s*(,|$))")
+_SHORT_HOST: Final = re.compile(r"\w+://(?!localhost(?![\w-]))([\w-]+)(:\d+)?([/?][^@]*)?")
+_NO_ROUTER: Final = ("traefik.http.routers.rostra-none.rule=Host(`none.invalid`)", "traefik.http.routers.rostra-none.service=noop@internal")
+
+
+class Names(Struct, frozen=True):
+    """The names of one container."""
+
+    in_catalog: str
+    in_docker: str
+    """What the Docker provider calls it."""
+    is_chosen: bool
+    """The owner has written settings for the catalog, and so expects its name in Traefik."""
+
+
+class _Item(Struct):
+    """A router, a service or a middleware."""
+
+    protocol: str
+    kind: str
+    name: str
+    fields: dict[str, tuple[str, str]] = {}
+    """Spelling and value, by the field's name in lower case."""
+    port: Port | None = None
+    """The inner port of a service."""
+
+    def get(self, field: str) -> str:
+        return self.fields.get(field, ("", ""))[1]
+
+    def put(self, field: str, value: str) -> None:
+        self.fields[field] = field, value
+
+    def key(self, field: str) -> str:
+        return f"traefik.{self.protocol}.{self.kind}.{self.name}.{field}"
+
+    def port_in(self, field: str) -> Port | None:
+        if not (text := self.get(field)):
+            return None
+        if not re.fullmatch(r"[0-9]{1,5}", text):
+            raise BadRequest(f"{self.key(field)}: expected the number of a port")
+        return int(text), self.transport
+
+    @property
+    def transport(self) -> str:
+        return "udp" if self.protocol == "udp" else "tcp"
+
+    @property
+    def needs_port(self) -> bool:
+        is_balancer = not self.fields or any(each.startswith("loadbalancer") for each in self.fields)
+        return self.kind == "services" and is_balancer and not self.get(_URL)
+
+    def tags(self) -> Iterator[str]:
+        for field, (spelling, value) in self.fields.items():
+            yield f"{self.key(spelling)}={_OF_DOCKER.sub('@consulcatalog', value) if REFERENCE.fullmatch(field) else value}"
+
+
+class Routes:
+    """Traefik's labels of one container. Call ``link``, ``choose_ports`` and ``tags`` in this order. They add to ``problems``."""
+
+    def __init__(self, config: Config) -> None:
+        given = sorted((key, value) for key, value in (config.labels or {}).items() if key.startswith("traefik."))
+        self._labels = {key: " ".join(value.strip().splitlines()) for key, value in given}  # a long rule is often written on several lines
+        self._options = {key.lower(): value for key, value in self._labels.items()}
+        self._items: list[_Item] = []
+        self._others: list[str] = []
+        """The tags that belong to no item."""
+        self.problems: list[str] = []
+        self.is_enabled = self._is_set("traefik.enable")
+        self.is_undecided = "traefik.enable" not in self._options and any(map(LABEL.fullmatch, self._labels))
+        """Traefik's setting ``exposedByDefault`` decides."""
+        self.is_active = self.is_enabled or self.is_undecided
+        self.network = self._options.get("traefik.docker.network", "")
+        self.labelled: set[Port] = set()
+        """The ports that the labels of services name."""
+
+    def link(self, names: Names) -> None:
+        """Reads the labels, and adds the services and the links that the Docker provider would add. Raises ``BadRequest``."""
+        check_texts(self._labels)
+        items: dict[tuple[str, str, str], _Item] = {}
+        for key, value in self._labels.items():
+            if self.is_active and (found := LABEL.fullmatch(key)):
+                protocol, kind, name, field = (each.lower() for each in found.groups())
+                items.setdefault((protocol, kind, name), _Item(protocol, kind, found[3])).fields[field] = found[4], value
+            else:
+                self._others.append(f"{key}={value}")
+        self._items = list(items.values())
+        if not self.is_active or (names.is_chosen and not items):
+            return
+        for service in self._all("services"):
+            service.port = service.port_in(PORT)
+        self.labelled = {each.port for each in self._items if each.port}
+        protocols = {each.protocol for each in self._items if each.kind != "middlewares" or each.protocol == "http"}
+        for protocol in sorted(protocols or {"http"}):
+            self._link(protocol, names)
+        if self._is_set("traefik.docker.allownonrunning"):
+            self.problems.append("traefik.docker.allownonrunning has no effect: routes end with their container. Remove it")
+
+    def choose_ports(self, lowest: int, reachable: Collection[Port]) -> set[Port]:
+        """Gives a port to each service without one, and returns the ports of all services. ``lowest`` is the choice of the Docker
+        provider; 0 if it has none."""
+        for service in self._all("services"):
+            if not service.needs_port or service.port:
+                continue
+            service.port = lowest, service.transport
+            others = [each for each in reachable if each[1] == service.transport]
+            if service.port not in reachable and others and not self.labelled:
+                service.port = min(others)
+                instead = f"port {lowest}" if lowest else "none"
+                self.problems.append(f"it gets requests at port {service.port[0]}, where Traefik takes {instead}: set {service.key(PORT)}")
+            elif not lowest:
+                self.problems.append(f"it exposes no port: set {service.key(PORT)}")
+        return {each.port for each in self._items if each.port and each.port[0]}
+
+    @property
+    def check_ports(self) -> set[Port]:
+        return {port for each in self._all("services") if (port := each.port_in(_CHECK_PORT))}
+
+    @property
+    def serves_nothing(self) -> bool:
+        """Whether the labels lead only to other providers, like those of Traefik's dashboard. Then the container's port is a dummy."""
+        targets = [value for each in self._items for field, (_, value) in each.fields.items() if field.endswith("service")]
+        return bool(targets) and all("@" in _local(each) for each in targets)
+
+    def note_short_hosts(self) -> None:
+        """Call it unless Traefik is known to be in the container's network."""
+        for item in self._items:
+            for field in (_URL, "forwardauth.address"):
+                if found := _SHORT_HOST.fullmatch(item.get(field)):
+                    self.problems.append(f"{item.key(field)}: only its own network knows {found[1]}. Write a full name or an address")
+
+    def tags(self, served: Collection[Port], places: Mapping[Port, tuple[str, int]]) -> dict[Port | None, list[str]]:
+        """Returns the tags of the instances, whose inner ports are ``served``. Under None are those that none of them can carry."""
+        if not self._items:
+            ports = sorted(served, key=lambda port: (port[1] != "tcp", port))
+            return dict.fromkeys(ports[:1] if self.is_enabled else ports, self._others)
+        services = {(each.protocol, each.name): each for each in self._all("services")}
+        shares: dict[Port | None, list[_Item]] = {}
+        loose = []
+        for item in self._items:
+            service = services.get((item.protocol, _local(item.get("service")))) if item.kind == "routers" else item
+            if service is None or service.port is None:
+                loose.append(item)
+            elif service.port in served:
+                shares.setdefault(service.port, []).append(item)
+                if item is service:
+                    self._publish(service, service.port, places)
+        for protocol in sorted({each.protocol for each in loose}):
+            carriers = [port for port, items in shares.items() if any(each.protocol == protocol for each in items)]
+            for port in carriers or [None]:
+                shares.setdefault(port, []).extend(each for each in loose if each.protocol == protocol)
+        return {
+            port: sorted([*self._others, *_placeholders(items), *(tag for each in items for tag in each.tags())])
+            for port, items in shares.items()
+        }
+
+    def _link(self, protocol: str, names: Names) -> None:
+        routers, services = self._all("routers", protocol), self._all("services", protocol)
+        own_name = normal_name(names.in_catalog)
+        is_implied = not services
+        if is_implied:
+            # With a chosen name, the same routers make replicas, whatever their projects and containers are called.
+            pool = "-".join([own_name, *(each.name for each in routers[:1])]) if names.is_chosen else names.in_docker
+            services = [_Item(protocol, "services", pool)]
+            self._items += services
+            if pool != names.in_docker:
+                self._items.append(_Item(protocol, "services", names.in_docker))
+        first = services[0].name
+        is_relinked = first != own_name and (is_implied or first == names.in_catalog)
+        if protocol == "http" and not routers and len(services) == 1:
+            routers = [_Item(protocol, "routers", own_name if names.is_chosen else names.in_docker)]
+            self._items += routers
+        for router in routers:
+            if protocol == "http" and not router.get("rule") and not names.is_chosen and own_name != names.in_docker:
+                self.problems.append(f"its default rule has the name {own_name}, not {names.in_docker}: set {router.key('rule')}")
+            if is_implied and is_relinked and _local(router.get("service")) == own_name:  # only the catalog provider has that service
+                if not names.is_chosen:
+                    self.problems.append(f"it has no label for the service {own_name}: remove {router.key('service')}")
+            elif router.get("service"):
+                continue
+            if len(services) > 1:
+                self.problems.append(f"it has several services: set {router.key('service')}")
+                self._items.remove(router)
+            else:
+                router.put("service", first)
+                router.name += RENAMED if is_relinked else ""
+
+    def _publish(self, service: _Item, inner: Port, places: Mapping[Port, tuple[str, int]]) -> None:
+        """Replaces the inner ports. Replicas must have equal settings, so the instance's own port is left out where that is possible."""
+        address, outer = places[inner]
+        checked = service.port_in(_CHECK_PORT)
+        if checked == inner and outer != inner[0]:
+            del service.fields[_CHECK_PORT]
+        elif checked and checked in places and places[checked][0] == address:
+            service.put(_CHECK_PORT, str(places[checked][1]))
+        elif checked and checked[0]:
+            self.problems.append(f"Traefik does not check it: publish port {checked[0]} of {service.key(_CHECK_PORT)}")
+            service.fields = {field: each for field, each in service.fields.items() if not field.startswith(_CHECK)}
+        service.fields.pop(PORT, None)
+        if not service.fields and service.protocol == "http":
+            service.put("loadbalancer.passhostheader", "true")  # the default: a service needs one label to exist
+        elif not service.fields:
+            service.put(PORT, str(outer))
+
+    def _all(self, kind: str, protocol: str = "") -> list[_Item]:
+        return [each for each in self._items if each.kind == kind and protocol in ("", each.protocol)]
+
+    def _is_set(self, key: str) -> bool:
+        return self._options.get(key, "").lower() in ("true", "t", "1")
+
+
+def normal_name(name: str) -> str:
+    """Returns a name as Traefik spells it."""
+    return "-".join(re.findall(r"[^\W_]+", name))
+
+
+def _local(reference: str) -> str:
+    return reference.removesuffix("@docker").removesuffix("@consulcatalog")
+
+
+def _placeholders(items: Collection[_Item]) -> Iterator[str]:
+    """Traefik would invent what an instance lacks: a service that strangers share, or a router without middlewares."""
+    kinds = {(each.protocol, each.kind) for each in items}
+    protocols = {protocol for protocol, kind in kinds if kind != "middlewares" or protocol == "http"} or {"http"}
+    for protocol in protocols:
+        if (protocol, "services") not in kinds:
+            yield f"traefik.{protocol}.services.rostra-none.{PORT}=0"
+    if "http" in protocols and ("http", "routers") not in kinds:
+        yield from _NO_ROUTER

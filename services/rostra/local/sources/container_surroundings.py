@@ -1,0 +1,57 @@
+"""Asks the engine for what the inspection of a container only refers to."""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+from urllib.parse import quote
+
+import msgspec
+
+from rostra.common.http_exchange import Tail
+from rostra.local.checks.docker_engine import DockerEngine
+from rostra.local.sources.container_answers import ALIVE, Container, Image, NetworkDetails, Surroundings
+from rostra.local.sources.container_routes import Routes
+
+Answer = TypeVar("Answer")
+
+MAX_BYTES: Final = 1 << 20
+MAX_HOLDERS: Final = 4
+"""Longest chain of containers of which each uses the network of the next."""
+
+
+async def surroundings_of(container: Container, engine: DockerEngine) -> Surroundings:
+    """Most containers need no request. Raises the errors of ``DockerEngine``, and ``ValueError`` or ``DecodeError`` for a wrong answer."""
+    holder = container
+    for _ in range(MAX_HOLDERS):
+        if holder.holder_id:
+            found = await _ask(engine, f"/containers/{quote(holder.holder_id, safe='')}/json", Container)
+            if found is None or found.state.status not in ALIVE:
+                return Surroundings()
+            holder = found
+    image = details = None
+    if container.holder_id and not container.config.exposed_ports:  # Podman reports none here
+        image = await _ask(engine, f"/images/{quote(container.image, safe=':')}/json", Image)
+    networks = holder.network_settings.networks or {}
+    name = Routes(holder.config).network or Routes(container.config).network
+    if name and name not in networks:  # Compose puts the project before the name, and labels often lack it
+        name = f"{holder.project}_{name}"
+    if name in networks:  # the list, because the inspection of a network has all its containers
+        listed = await _ask(engine, "/networks?filters=" + quote(msgspec.json.encode({"name": [name]})), list[NetworkDetails])
+        details = next((each for each in listed or () if each.name == name), None)
+    return Surroundings(
+        holder=None if holder is container else holder,
+        image_ports=tuple(image.config.exposed_ports or ()) if image and image.config else (),
+        network=name,
+        driver=details.driver if details else "",
+    )
+
+
+async def _ask(engine: DockerEngine, path: str, kind: type[Answer]) -> Answer | None:
+    """Returns None if the thing is gone, or if a proxy before the socket permits only requests about containers."""
+    tail = Tail(MAX_BYTES)
+    response = await engine.get(path, tail, limit=MAX_BYTES)
+    if response.status in (403, 404):
+        return None
+    if response.status != 200:
+        raise ValueError(f"status {response.status} for {path.partition('?')[0]}")
+    return msgspec.json.decode(tail.data, type=kind)

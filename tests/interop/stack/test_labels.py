@@ -1,0 +1,88 @@
+"""Containers route through rostra as with Traefik's Docker provider."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.sizes import IS_FULL, sized
+from tests.support.waiting import eventually
+
+from ...process.deploy.previous import NoHistory, last_version, program_of
+from ...process.harness.program import Program, this_rostra
+from . import label_cases as forms
+from .isolation import isolated, own_folder
+from .label_cases import drawn, written
+from .label_engine import StandIn
+from .label_judge import Judge
+from .programs import LIMIT_S
+
+pytestmark = [
+    pytest.mark.process,
+    pytest.mark.timeout(sized(400, full=1800)),
+    pytest.mark.filterwarnings("ignore::ResourceWarning"),  # asyncio drops a connection that arrives while its listener closes
+]
+
+TWO_PROJECTS = written((), (forms.with_password,))
+
+
+def released() -> Program:
+    try:
+        return program_of(last_version(), own_folder() / "released")
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+
+
+@pytest.mark.parametrize("seeds", sized([range(4)], full=[range(first, first + 40) for first in range(0, 200, 40)]))
+@isolated
+def test_drawn_labels_have_the_same_result_or_are_named(seeds: range) -> None:
+    judge = Judge()
+    with judge.running(StandIn(own_folder()), this_rostra()):
+        judge.judge(TWO_PROJECTS)
+        eventually(lambda: "app is in the projects blog and wiki." in judge.status(), LIMIT_S, "the status names both projects")
+        found = judge.api.get("/v1/catalog/service/app?tag=wiki").json()
+        assert [each["ServiceID"] for each in found] == ["n0:wiki-app-1:80", "n0:wiki-app-2:80"]
+        for seed in seeds:
+            print(f"seed {seed}")
+            judge.judge(drawn(seed))
+        judge.judge(written((forms.with_redirected_check,)))
+        eventually(lambda: not judge.status(), LIMIT_S, "all troubles end")
+
+
+@isolated
+def test_replicas_on_a_machine_of_the_released_version_lose_no_route() -> None:
+    judge = Judge()
+    with judge.running(StandIn(own_folder(), machines=2), this_rostra(), released()):
+        for form in (
+            forms.plain,
+            forms.service_with_the_catalogs_name,
+            *sized((), full=(forms.with_chosen_name, forms.service_without_port)),
+        ):
+            case = written((form,))
+            case.boxes[1].machine = 1
+            judge.start(case)
+
+            def is_served(case: forms.Case = case) -> bool:
+                direct, through = judge.results(case)
+                return all(answers <= direct[request] for request, answers in through.items()) and not judge.status()
+
+            eventually(is_served, LIMIT_S, form.__name__)
+
+
+@pytest.mark.skipif(not IS_FULL, reason="runs with TESTS_FULL_SIZE=1")
+@isolated
+def test_two_projects_on_two_machines_are_kept_apart_and_named() -> None:
+    judge, case = Judge(), written((), (), replicas=1)
+    case.boxes[1].machine = 1
+    with judge.running(StandIn(own_folder(), machines=2), this_rostra(), this_rostra()):
+        judge.judge(case)
+        eventually(lambda: "n0, n1: " in judge.status() and "blog and wiki" in judge.status(), LIMIT_S, "both nodes report it")
+
+
+@pytest.mark.skipif(not IS_FULL, reason="runs with TESTS_FULL_SIZE=1")
+@isolated
+def test_the_judge_finds_the_fault_of_the_released_version() -> None:
+    judge = Judge()
+    with judge.running(StandIn(own_folder()), released()):
+        judge.judge(written(()))
+        with pytest.raises(AssertionError, match=r"main0.example/ has another result: .*wiki-app-1"):
+            judge.judge(TWO_PROJECTS, within_s=2)

@@ -1,0 +1,37 @@
+"""Containers are compared with the tags of all services."""
+
+from __future__ import annotations
+
+from rostra.common.model.catalog import ServiceSummary
+from rostra.local.sources.container_clashes import clashes
+
+from .recorded_engine import recorded
+from .test_container_instances import mapped
+
+RULE = "traefik.http.routers.front.rule"
+
+
+async def between(here: dict[str, str], there: dict[str, str]) -> dict[str, list[str]]:
+    groups = [mapped(recorded("shop-front-1", {"SERVICE_9090_IGNORE": "1", **each})) for each in (here, there)]
+    tags: dict[str, set[str]] = {}
+    for service, _ in (each for group in groups for each in group.services):
+        tags.setdefault(service.name, set()).update(service.tags)
+    found = await clashes(groups[:1], [ServiceSummary(name, tuple(sorted(each)), 1) for name, each in tags.items()])
+    return {kind: texts for kind, texts in found.items() if texts}
+
+
+async def test_only_a_guessed_name_of_two_projects_is_named() -> None:
+    other, chosen = {"com.docker.compose.project": "blog"}, {"SERVICE_80_NAME": "front"}
+    assert await between({}, {}) == await between(chosen, chosen | other) == {}
+    assert await between({}, other) == {"shared_name": ["front is in the projects blog and shop."]}
+
+
+async def test_a_router_with_two_definitions_is_named() -> None:
+    other = {"com.docker.compose.service": "back", RULE: "Host(`back`)"}
+    assert await between({}, other) == {"route_clash": [f"container shop-front-1: {RULE} differs in an instance of back."]}
+
+
+async def test_a_reference_to_a_container_that_is_not_registered_is_named() -> None:
+    user = {"traefik.http.routers.front.middlewares": "a@file, zip@docker"}
+    assert await between(user, {"traefik.http.middlewares.zip.compress": "true"}) == {}
+    assert await between(user, {}) == {"route_clash": ["container shop-front-1: no registered container defines http.middlewares.zip."]}
