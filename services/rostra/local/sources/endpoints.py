@@ -14,12 +14,15 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import Check, HealthStatus, Service, ServiceAddress, ServicePort, Weights
-from rostra.common.model.rules import MAX_PORT, MAX_PORTS, MAX_WEIGHT
+from rostra.common.model.rules import MAX_META_PAIRS, MAX_PORT, MAX_PORTS, MAX_WEIGHT
 from rostra.errors import BadRequest
 from rostra.local.sources.feed import Group, stated_check
 
 ANNOTATION: Final = "consul.hashicorp.com/service-"
 """The beginning of all annotations that are read."""
+CONTROLLER: Final = "endpointslice-controller.k8s.io"
+"""Writes the slices of each Service that has a selector, and copies the Service's labels to them."""
+_BOOLS: Final = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 
 
 class _Object(Struct, frozen=True, rename="camel"):
@@ -51,6 +54,7 @@ class Spec(_Object, frozen=True):
     type: str = "ClusterIP"
     ports: tuple[Port, ...] = ()
     ip_families: tuple[str, ...] = ()
+    selector: dict[str, str] = {}
 
 
 class KubeService(_Object, frozen=True):
@@ -64,9 +68,11 @@ class KubeService(_Object, frozen=True):
 
 
 class Conditions(_Object, frozen=True):
-    """The API defines a missing ``ready`` as true."""
+    """The API defines a missing ``ready`` as true. With ``publishNotReadyAddresses`` it is always true, and only ``serving`` follows
+    the pod's readiness."""
 
     ready: bool = True
+    serving: bool = True
     terminating: bool = False
 
 
@@ -78,11 +84,14 @@ class Endpoint(_Object, frozen=True):
 
     @property
     def state(self) -> str:
-        return "terminating" if self.conditions.terminating else "ready" if self.conditions.ready else "not ready"
+        if self.conditions.terminating:
+            return "terminating"
+        return "ready" if self.conditions.ready and self.conditions.serving else "not ready"
 
 
 class SliceLabels(_Object, frozen=True):
     service: str = field(default="", name="kubernetes.io/service-name")
+    writer: str = field(default="", name="endpointslice.kubernetes.io/managed-by")
 
 
 class SliceName(Name, frozen=True):
@@ -96,9 +105,12 @@ class Slice(_Object, frozen=True):
     ports: tuple[Port, ...] | None = None
 
     def of_machine(self, node: str) -> Slice | None:
-        """With only the endpoints of that machine; None if it has none."""
+        """With only the endpoints of that machine; None if it has none. A slice of another writer than the controller is then kept
+        empty: it shows that the writer has not forgotten the label."""
         own = tuple(each for each in self.endpoints or () if each.node_name == node and each.addresses)
-        return replace(self, endpoints=own) if own and self.address_type in ("IPv4", "IPv6") else None
+        if own and self.address_type in ("IPv4", "IPv6"):
+            return replace(self, endpoints=own)
+        return None if self.metadata.labels.writer == CONTROLLER else replace(self, endpoints=None, ports=None)
 
 
 class _Pod(Struct):
@@ -110,17 +122,29 @@ class _Pod(Struct):
 
 
 def groups_of(services: Mapping[str, KubeService], slices: Iterable[Slice]) -> list[Group]:
-    """Returns one group for each Service with endpoints in the slices. ``services`` are by ``Name.key``."""
+    """Returns one group for each Service with endpoints in the slices, or whose slices cannot be seen. ``services`` are by ``Name.key``."""
     by_service: dict[str, list[Slice]] = {}
     for each in sorted(slices, key=lambda each: each.metadata.name):
         by_service.setdefault(Name(each.metadata.labels.service, each.metadata.namespace).key, []).append(each)
     groups = []
-    for key in sorted(by_service.keys() & services.keys()):
+    for key, service in sorted(services.items()):
+        pods = _pods(by_service[key]) if key in by_service else {}
+        lacks_slices = not service.spec.selector and service.spec.type != "ExternalName" and key not in by_service
         try:
-            groups.append(Group(f"Service {key}", _instances(services[key], _pods(by_service[key]))))
+            if pods and _is_synced(service):
+                groups.append(Group(f"Service {key}", _instances(service, pods)))
+            elif lacks_slices and _is_synced(service):
+                raise BadRequest("it has no selector, so its EndpointSlices need the label rostra-sync=true too")
         except BadRequest as error:
             groups.append(Group(f"Service {key}", problem=str(error)))
     return groups
+
+
+def _is_synced(service: KubeService) -> bool:
+    text = service.metadata.annotations.get(f"{ANNOTATION}sync", "").strip() or "true"
+    if text.lower() not in _BOOLS:
+        raise BadRequest(f"{ANNOTATION}sync: expected true or false, got {text!r}")
+    return _BOOLS[text.lower()]
 
 
 def _pods(slices: Iterable[Slice]) -> Mapping[str, _Pod]:
@@ -191,6 +215,9 @@ def _chosen_port(service: KubeService) -> tuple[Port | None, int]:
 
 
 def _with_ports(instance: Service, ports: Mapping[str, int], chosen: Port | None, number: int) -> Service:
+    meta = {f"port-{name}": str(port) for name, port in sorted(ports.items()) if name} | dict(instance.meta)
+    if len(meta) < MAX_META_PAIRS:  # the feed adds one pair
+        instance = replace(instance, meta=meta)
     if chosen is None:
         return replace(instance, port=number)
     if chosen.name not in ports:

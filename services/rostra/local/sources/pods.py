@@ -60,7 +60,8 @@ class Pods:
         slices = _Copy(self._api, SLICES, Slice, lambda each: each.of_machine(self._node), deliver)
         await services.list()
         await slices.list()
-        log.info("listed Kubernetes", extra={"machine": self._node, "services": len(services.items), "own_slices": len(slices.items)})
+        own_slices = sum(bool(each.endpoints) for each in slices.items.values())
+        log.info("listed Kubernetes", extra={"machine": self._node, "services": len(services.items), "own_slices": own_slices})
         deliver()
         try:
             async with asyncio.TaskGroup() as group:

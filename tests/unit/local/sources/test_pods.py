@@ -16,7 +16,7 @@ from rostra.common.kubernetes.api import Api, Expired
 from rostra.common.model.catalog import HealthStatus, Service, ServiceAddress, ServicePort, Weights
 from rostra.common.model.rules import check_service_and_checks
 from rostra.errors import Unavailable
-from rostra.local.sources.endpoints import ANNOTATION, KubeService, Slice, groups_of
+from rostra.local.sources.endpoints import ANNOTATION, CONTROLLER, KubeService, Slice, groups_of
 from rostra.local.sources.feed import Group
 from rostra.local.sources.pods import SERVICES, SLICES, Pods
 from tests.support.virtual_time import in_virtual_time
@@ -27,7 +27,8 @@ TWO_PORTS = [{"name": "http", "port": 80, "nodePort": 30080}, {"name": "admin", 
 
 def service(annotations: Mapping[str, str] = {}, name: str = "web", **spec: Any) -> KubeService:
     metadata = {"name": name, "namespace": "shop", "annotations": {ANNOTATION + key: value for key, value in annotations.items()}}
-    return msgspec.convert({"metadata": metadata, "spec": {"ports": [{"name": "http", "port": 80}], **spec}}, KubeService)
+    usual = {"ports": [{"name": "http", "port": 80}], "selector": {"app": name}}
+    return msgspec.convert({"metadata": metadata, "spec": usual | spec}, KubeService)
 
 
 def pod(number: int, machine: str = "a", address: str = "", **conditions: bool) -> dict[str, Any]:
@@ -35,8 +36,9 @@ def pod(number: int, machine: str = "a", address: str = "", **conditions: bool) 
     return {**place, "targetRef": {"name": f"web-{number}"}, "conditions": conditions}
 
 
-def part(*pods: dict[str, Any], name: str = "web-x", of: str = "web", namespace: str = "shop", **more: Any) -> Slice:
-    metadata = {"name": name, "namespace": namespace, "labels": {"kubernetes.io/service-name": of}}
+def part(*pods: dict[str, Any], name: str = "web-x", of: str = "web", namespace: str = "shop", by: str = CONTROLLER, **more: Any) -> Slice:
+    labels = {"kubernetes.io/service-name": of, "endpointslice.kubernetes.io/managed-by": by}
+    metadata = {"name": name, "namespace": namespace, "labels": labels}
     usual = {"addressType": "IPv4", "endpoints": pods or None, "ports": [{"name": "http", "port": 8080}]}
     return msgspec.convert({"metadata": metadata, **usual, **more}, Slice)
 
@@ -66,7 +68,14 @@ def test_a_service_without_addresses_here_gives_nothing() -> None:
 
 @pytest.mark.parametrize(
     ("conditions", "status"),
-    [({}, PASSING), ({"ready": True}, PASSING), ({"ready": False}, CRITICAL), ({"ready": True, "terminating": True}, CRITICAL)],
+    [
+        ({}, PASSING),
+        ({"ready": True}, PASSING),
+        ({"ready": False}, CRITICAL),
+        ({"ready": True, "terminating": True}, CRITICAL),
+        ({"ready": True, "serving": False}, CRITICAL),
+        ({"ready": False, "serving": True, "terminating": True}, CRITICAL),
+    ],
 )
 def test_a_pod_passes_if_it_is_ready_and_not_terminating(conditions: dict[str, Any], status: HealthStatus) -> None:
     assert [each for _, each in instances(service(), part(pod(1, **conditions)))] == [status]
@@ -76,10 +85,12 @@ def test_annotations_give_name_tags_weight_and_metadata() -> None:
     given = {"name": "shop", "tags": r"v1, a\,b,,k8s", "weight": "7", "meta-team": "blue"}
     ((found, _),) = instances(service(given), part(pod(1)))
     assert (found.name, found.tags, found.weights) == ("shop", ("k8s", "v1", "a,b"), Weights(7, 1))
-    assert found.meta == {"team": "blue", "external-k8s-ns": "shop"}
+    assert found.meta == {"team": "blue", "external-k8s-ns": "shop", "port-http": "8080"}
 
 
-@pytest.mark.parametrize(("key", "value"), [("weight", "0"), ("weight", "٣"), ("weight", "9" * 5000), ("port", "65536"), ("port", "htp")])
+@pytest.mark.parametrize(
+    ("key", "value"), [("weight", "0"), ("weight", "٣"), ("weight", "9" * 5000), ("port", "65536"), ("port", "htp"), ("sync", "nein")]
+)
 def test_a_wrong_annotation_costs_only_its_service(key: str, value: str) -> None:
     good, wrong = groups([service({key: value}), service(name="api")], part(pod(1)), part(pod(2), name="api-x", of="api"))
     assert (len(good.services), good.problem) == (1, "")
@@ -92,6 +103,27 @@ def test_the_first_port_of_the_service_is_the_default_unless_the_annotation_has_
     ((found, _),) = instances(service(ports=TWO_PORTS), both)
     assert (found.port, found.ports) == (8080, (ServicePort("admin", 8081), ServicePort("http", 8080, default=True)))
     assert [instances(service({"port": each}, ports=TWO_PORTS), both)[0][0].port for each in ("admin", "9000")] == [8081, 9000]
+
+
+@pytest.mark.parametrize(("value", "count"), [("true", 1), ("false", 0), ("False", 0)])
+def test_an_annotation_keeps_a_labelled_service_out(value: str, count: int) -> None:
+    assert [len(each.services) for each in groups([service({"sync": value})], part(pod(1)))] == [1] * count
+
+
+def test_named_ports_are_metadata_unless_an_annotation_has_the_key_or_they_do_not_fit() -> None:
+    ((found, _),) = instances(service({"meta-port-admin": "none"}, type="NodePort", ports=TWO_PORTS), part(pod(1)))
+    assert (found.meta["port-http"], found.meta["port-admin"]) == ("30080", "none")
+    many = [{"name": f"p{number}", "port": number} for number in range(1, 64)]
+    ((found, _),) = instances(service(ports=many), part(pod(1), ports=many))
+    assert list(found.meta) == ["external-k8s-ns"]
+
+
+def test_a_service_without_a_selector_is_named_until_one_of_its_slices_has_the_label() -> None:
+    manual = service(selector={})
+    assert "need the label rostra-sync=true" in groups([manual])[0].problem
+    assert groups([manual], part(pod(1, "b"), by="")) == []
+    assert len(instances(manual, part(pod(1), by=""))) == 1
+    assert groups([service(selector={}, type="ExternalName"), service({"sync": "false"}, "other", selector={})]) == []
 
 
 def test_a_pod_without_the_target_port_is_no_instance() -> None:
