@@ -24,6 +24,8 @@ LABEL org.opencontainers.image.title="rostra" \
 RUN groupadd --system --gid 10001 rostra \
  && useradd --system --uid 10001 --gid rostra --home-dir /var/lib/rostra --shell /usr/sbin/nologin rostra \
  && install --directory --owner rostra --group rostra --mode 0700 /var/lib/rostra /secrets/admin /secrets/servers /secrets/clients
+# The base image has no .pyc files, and the root may be read-only. Without them, each start and each health check compiles its imports.
+RUN python -m compileall -q -x '/(site-packages|test|idlelib|tkinter|turtledemo)/' /usr/local/lib/python3.*
 COPY deploy/docker/health.py /opt/health.py
 COPY --from=build /opt/rostra /opt/rostra
 ENV PATH=/opt/rostra/bin:$PATH PYTHONDONTWRITEBYTECODE=1
@@ -32,6 +34,6 @@ VOLUME /var/lib/rostra
 # Servers 8300 and 8303; gossip 8301 and 8302; HTTP 8500; gRPC 8502; DNS 8600; metrics and health 9107.
 EXPOSE 8300 8301 8301/udp 8302 8302/udp 8303 8500 8502 8600 8600/udp 9107
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=10s --timeout=3s --start-period=30s --retries=3 CMD ["python", "/opt/health.py"]
+HEALTHCHECK --interval=10s --timeout=3s --start-period=30s --retries=3 CMD ["python", "-I", "-S", "/opt/health.py"]
 ENTRYPOINT ["rostra"]
 CMD ["agent", "-dev", "-client=0.0.0.0", "-metrics-addr=0.0.0.0:9107"]

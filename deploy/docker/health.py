@@ -1,13 +1,17 @@
 """Whether the container's process is alive, for Docker: asked at the address that its command line, or ROSTRA_METRICS_ADDR, opens for
-metrics and health. A command without one is alive as long as it runs."""
+metrics and health. A command without one is alive as long as it runs.
+
+It runs every 10 s in each container, and imports are most of its cost. So it uses a bare socket.
+"""
 
 from __future__ import annotations
 
 import os
+import socket
 import sys
-import urllib.request
 from collections.abc import Mapping, Sequence
-from pathlib import Path
+
+TIMEOUT_S = 2
 
 
 def address(command: Sequence[str], environ: Mapping[str, str]) -> str:
@@ -20,16 +24,24 @@ def address(command: Sequence[str], environ: Mapping[str, str]) -> str:
     return found
 
 
+def problem(asked: str, timeout_s: float) -> str:
+    """Returns why the process at ``HOST:PORT`` is not alive; empty if it is."""
+    host, _, port = asked.rpartition(":")
+    try:
+        with socket.create_connection((host.strip("[]") or None, int(port)), timeout_s) as connection, connection.makefile("rb") as answer:
+            connection.sendall(f"GET /health/live HTTP/1.1\r\nHost: {asked}\r\nConnection: close\r\n\r\n".encode())
+            status = answer.readline(200).decode(errors="replace").strip()
+    except (OSError, ValueError) as error:
+        return f"{asked}: {error}"
+    return "" if status.split()[1:2] == ["200"] else f"{asked}: {status or 'no answer'}"
+
+
 def main() -> int:
-    command = Path("/proc/1/cmdline").read_bytes().decode(errors="replace").split("\0")
-    asked = address(command, os.environ)
-    if asked:
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        try:
-            opener.open(f"http://{asked}/health/live", timeout=2).close()
-        except OSError as error:
-            print(error)
-            return 1
+    with open("/proc/1/cmdline", errors="replace") as file:
+        asked = address(file.read().split("\0"), os.environ)
+    if asked and (reason := problem(asked, TIMEOUT_S)):
+        print(reason)
+        return 1
     return 0
 
 
