@@ -7,10 +7,12 @@ import json
 import re
 import runpy
 import shutil
+import socket
 import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from importlib import resources
 from pathlib import Path
@@ -31,6 +33,8 @@ from rostra.version import VERSION
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 COMPOSE = sorted((DEPLOY / "docker").glob("compose*.yaml"))
+MACHINE = DEPLOY / "docker" / "compose-machine.yaml"
+CLUSTERS = [file for file in COMPOSE if file != MACHINE]
 EXPOSURE_MAX = 2.0
 """Of ``systemd-analyze security``, from 0 (confined) to 10 (unsafe)."""
 OPEN_DOOR = re.compile("neither encrypted nor authenticated|this is the only server")
@@ -120,7 +124,7 @@ def test_compose_files_are_of_the_compose_specification(file: Path) -> None:
     jsonschema.validate(*documents(file), schema)
 
 
-@pytest.mark.parametrize("file", COMPOSE, ids=lambda path: path.name)
+@pytest.mark.parametrize("file", CLUSTERS, ids=lambda path: path.name)
 def test_compose_files_build_once_and_are_closed(file: Path) -> None:
     services = dict(documents(file)[0]["services"])
     assert [name for name, service in services.items() if "build" in service] == ["init"]
@@ -137,7 +141,7 @@ def test_compose_files_build_once_and_are_closed(file: Path) -> None:
         assert ("-ui" in service["command"]) == ("127.0.0.1:8500:8500" in service.get("ports", ())), name
 
 
-@pytest.mark.parametrize("file", COMPOSE, ids=lambda path: path.name)
+@pytest.mark.parametrize("file", CLUSTERS, ids=lambda path: path.name)
 def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file: Path, tmp_path: Path) -> None:
     services = dict(documents(file)[0]["services"])
     init = services.pop("init")
@@ -158,6 +162,18 @@ def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file
         assert [each for each in warnings if not re.search(r"0\.0\.0\.0:\d+ (answers without|is not encrypted)|only server", each)] == [], (
             name
         )
+
+
+def test_the_agent_of_a_machine_has_its_network_and_takes_its_variables(tmp_path: Path) -> None:
+    init.run(["-servers=10.0.0.1,10.0.0.2,10.0.0.3", str(tmp_path / "secrets")])
+    invite = (tmp_path / "secrets" / "invite").read_text().strip()
+    given = {"ROSTRA_BIND_ADDR": "10.0.0.7", "ROSTRA_INVITE": invite, "ROSTRA_CONTAINERS_TOKEN": "secret"}
+    [agent] = documents(MACHINE)[0]["services"].values()
+    variables = {name: re.sub(r"\$\{(\w+):\?.*\}", lambda found: given[found[1]], text) for name, text in agent["environment"].items()}
+    loaded = load(agent["command"][1:], variables)
+    assert (loaded.settings.containers.enabled, loaded.settings.containers.token, list(loaded.warnings)) == (True, "secret", [])
+    assert (agent["network_mode"], agent["restart"]) == ("host", "unless-stopped")
+    assert variables["DOCKER_HOST"] == f"unix://{agent['volumes'][-1]['target']}"
 
 
 def command_lines() -> Iterator[tuple[str, list[str]]]:
@@ -221,6 +237,23 @@ def test_the_image_has_exact_versions_that_the_package_takes() -> None:
 def test_docker_asks_for_health_where_the_command_opens_it(command: str, variable: str, address: str) -> None:
     script = runpy.run_path(str(DEPLOY / "docker" / "health.py"))
     assert script["address"](command.split(), {"ROSTRA_METRICS_ADDR": variable}) == address
+
+
+@pytest.mark.parametrize(
+    ("answer", "reason"), [(b"HTTP/1.1 200 OK\r\n", ""), (b"HTTP/1.1 503 No\r\n", "HTTP/1.1 503 No"), (b"", "no answer")]
+)
+def test_only_status_200_is_healthy_for_docker(answer: bytes, reason: str) -> None:
+    problem = runpy.run_path(str(DEPLOY / "docker" / "health.py"))["problem"]
+    with socket.socket() as listener, ThreadPoolExecutor(1) as pool:
+        listener.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        assert "refused" in problem(address, 60)
+        listener.listen()
+        result = pool.submit(problem, address, 60)
+        with listener.accept()[0] as connection:
+            assert connection.recv(1000).startswith(b"GET /health/live ")
+            connection.sendall(answer)
+        assert result.result().removeprefix(f"{address}: ") == reason
 
 
 def test_the_files_that_the_instructions_name_are_there() -> None:

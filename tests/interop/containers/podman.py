@@ -19,7 +19,7 @@ import subprocess
 import tarfile
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import psutil
 import pytest
@@ -28,6 +28,8 @@ from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from ..stack.isolation import FIRST_PROCESS, NAMESPACES, Arguments, in_namespaces, own_folder, require_namespaces
+
+Kind = TypeVar("Kind", bound="Machine")
 
 HERE: Final = Path(__file__).parent
 ENCLOSE: Final = (str(HERE / "enclose"),)
@@ -54,13 +56,18 @@ def require_podman() -> None:
     require_namespaces((*ENCLOSE, "sh", "-c", KERNEL_FEATURES))
 
 
+def machines(count: int = 1) -> contextlib.AbstractContextManager[list[Machine]]:
+    """Starts machines with Podman."""
+    return machines_of(Machine, count)
+
+
 @contextlib.contextmanager
-def machines(count: int = 1) -> Iterator[list[Machine]]:
+def machines_of(kind: type[Kind], count: int = 1) -> Iterator[list[Kind]]:
     """Starts machines whose engines answer. Use it once in a test, and call ``own_folder`` before it."""
     folder = own_folder()
     _ip(f"link add {BRIDGE} type bridge", f"address add {NETWORK}.1/24 dev {BRIDGE}", f"link set {BRIDGE} up")
     with contextlib.ExitStack() as stack:
-        started = [Machine(number, folder) for number in range(1, count + 1)]
+        started = [kind(number, folder) for number in range(1, count + 1)]
         for machine in started:
             stack.callback(machine.kill)
             machine.start()
@@ -70,11 +77,13 @@ def machines(count: int = 1) -> Iterator[list[Machine]]:
 class Machine:
     """A host with Podman. It has its own ``/run`` and ``/var/lib``, and shares all other files with the test."""
 
+    program = "podman"
+
     def __init__(self, number: int, parent: Path) -> None:
         self.name = f"machine-{number}"
         self.address = f"{NETWORK}.{10 + number}"
         self.folder = parent / self.name
-        self.socket = self.folder / "podman.sock"
+        self.socket = self.folder / f"{self.program}.sock"
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(self.folder),
@@ -155,6 +164,10 @@ class Machine:
             self._processes.append(subprocess.Popen(self.inside(*words), env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
         return self._processes[-1]
 
+    def engine(self, *words: str | Path) -> str:
+        """Runs the command line of this machine's engine."""
+        return self.run(self.program, *words)
+
     def podman(self, *words: str | Path) -> str:
         """Without systemd, no timer runs a ``HEALTHCHECK``: call ``podman("healthcheck", "run", NAME)``."""
         return self.run("podman", *words)
@@ -173,7 +186,7 @@ class Machine:
                 link = tarfile.TarInfo(f"bin/{name}")
                 link.type, link.linkname = tarfile.SYMTYPE, "busybox"
                 files.addfile(link)
-        self.run("podman", "import", "--quiet", "--change", "ENV PATH=/bin", "-", BUSYBOX, stdin=archive.getvalue())
+        self.run(self.program, "import", "--change", "ENV PATH=/bin", "-", BUSYBOX, stdin=archive.getvalue())
         return BUSYBOX
 
 

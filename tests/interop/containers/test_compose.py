@@ -1,4 +1,4 @@
-"""The image and both Compose files on real Podman, with the commands of ``deploy/README.md``. Only with ``TESTS_FULL_SIZE=1``."""
+"""The image and both Compose clusters on real Podman, with the commands of ``deploy/README.md``. Only with ``TESTS_FULL_SIZE=1``."""
 
 from __future__ import annotations
 
@@ -54,8 +54,8 @@ def curl(machine: Machine, path: str, *options: str, token: str = "") -> str:
 
 def containers(machine: Machine) -> list[Any]:
     """The running ones of Compose."""
-    ids = machine.podman("ps", "--quiet", "--filter", "label=com.docker.compose.project").split()
-    return list(json.loads(machine.podman("inspect", *ids)))
+    ids = machine.engine("ps", "--quiet", "--filter", "label=com.docker.compose.project").split()
+    return list(json.loads(machine.engine("inspect", *ids)))
 
 
 def agents(machine: Machine) -> list[Any]:

@@ -1,0 +1,99 @@
+"""The Compose files on Docker's engine, which restarts containers and runs their health checks. Only with ``TESTS_FULL_SIZE=1``."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+
+import pytest
+
+from tests.support.sizes import IS_FULL
+
+from ...process.pages.page import blocks
+from ..stack.isolation import ROOT, Arguments, in_namespaces
+from . import image
+from .docker import DockerMachine, require_docker
+from .podman import COMPOSE, ENCLOSE, NETWORK, Machine, machines_of
+from .test_compose import AGENTS, MEMBERS, addresses, agents, curl, servers_in_dns, servers_of
+from .test_docker import serve
+from .test_source import ROSTRA, in_dns, wait_for
+
+pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(900)]
+
+
+def with_image(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
+    return in_namespaces(test, lambda: (require_docker(), image.archive()), ENCLOSE)
+
+
+def health(machine: Machine) -> list[str]:
+    return [each["State"]["Health"]["Status"] for each in agents(machine)]
+
+
+@pytest.mark.parametrize("name", AGENTS)
+@with_image
+def test_a_cluster_returns_after_a_restart_of_docker_and_after_a_crash_of_gossip(name: str) -> None:
+    file = image.DOCKER / name
+    with machines_of(DockerMachine) as [one]:
+        one.engine("load", "--input", image.archive())
+        one.compose(file, "up", "--detach")
+        token = one.compose(file, "run", "--rm", "-T", "init", "cat /secrets/admin/admin.env").partition("=")[2]
+
+        def passing() -> list[str]:
+            return sorted(check["Node"] for check in json.loads(curl(one, "/v1/health/state/passing", "--fail", token=token)))
+
+        def wait_until_it_serves(key: str) -> None:
+            wait_for("all containers are healthy", lambda: health(one) == ["healthy"] * AGENTS[name])
+            wait_for("a write succeeds", lambda: curl(one, f"/v1/kv/{key}", "-XPUT", "-d1", token=token) == "true")
+            wait_for("all members are alive", lambda: passing() == MEMBERS[name])
+            wait_for("DNS has the servers", lambda: servers_in_dns(one) == servers_of(addresses(one)))
+            wait_for("the cluster is well", lambda: one.run(ROSTRA, "status", variables={"CONSUL_HTTP_TOKEN": token}))
+            for address in servers_in_dns(one):
+                one.run("bash", "-c", f": < /dev/tcp/{address}/8300")
+
+        wait_until_it_serves("a")
+        one.shut_down_engine()
+        one.start_engine()
+        wait_until_it_serves("b")
+
+        crashed = one.compose(file, "ps", "--quiet", "server-1" if name == "compose.yaml" else "gossip")
+        one.run("busybox", "kill", "-KILL", one.engine("inspect", "--format={{.State.Pid}}", crashed))
+        wait_for("Docker restarts it", lambda: one.engine("inspect", "--format={{.RestartCount}}", crashed) != "0")
+        wait_until_it_serves("c")
+        assert json.loads(curl(one, "/v1/kv/?keys", token=token)) == ["a", "b", "c"]
+
+
+@with_image
+def test_the_agent_of_the_guide_registers_what_another_machine_reaches_and_returns_with_docker() -> None:
+    once, on_each = (each.text for each in blocks(ROOT / "docs/guides/use/agent-in-container.md"))
+    with machines_of(DockerMachine, 2) as (one, two):
+        one.spawn(ROSTRA, "agent", "-server", "-init", "-data-dir=data", f"-bind={one.address}", f"-client=127.0.0.1 {one.address}")
+        two.engine("load", "--input", image.archive())
+        wait_for("the server answers", lambda: in_dns(one, "consul") == [8300])
+        one.run("sh", "-ec", f"PATH={ROSTRA.parent}:$PATH; . data/admin.env\n{once}")
+        (two.folder / "machine.env").write_text(f"{(one.folder / 'machine.env').read_text()}ENGINE_SOCKET={two.socket}\n")
+        (two.folder / "deploy").symlink_to(ROOT / "deploy")
+        for shown, ours in {"10.0.0": NETWORK, "/var/run/docker.sock": two.socket, "docker compose": COMPOSE, "--build": ""}.items():
+            on_each = on_each.replace(shown, str(ours))
+        two.run("sh", "-ec", on_each)
+        container = serve(two, 8081, "--restart=unless-stopped")
+        serve(two, 8082)
+        wait_for("both are in DNS", lambda: in_dns(one, "web") == [8081, 8082])
+        address = one.run("dig", "@127.0.0.1", "-p", "8600", "+short", "web.service.consul")
+        assert one.run("busybox", "wget", "-qO-", f"{address}:8081/etc/hostname") == container[:12]
+        wait_for("the agent is healthy", lambda: health(two) == ["healthy"])
+
+        two.shut_down_engine()
+        wait_for("none is in DNS", lambda: in_dns(one, "web") == [])
+        two.start_engine()
+        wait_for("the restarted one is back", lambda: in_dns(one, "web") == [8081])
+
+
+@with_image
+def test_an_agent_without_the_hosts_network_registers_no_published_port_and_says_why() -> None:
+    with machines_of(DockerMachine) as [one]:
+        one.engine("load", "--input", image.archive())
+        serve(one, 8081)
+        options = (f"--volume={one.socket}:/var/run/docker.sock", f"--group-add={one.socket.stat().st_gid}", "-p127.0.0.1:8500:8500")
+        one.engine("run", "-d", *options, image.NAME, "agent", "-dev", "-containers", "-bind=0.0.0.0", "-client=0.0.0.0")
+        wait_for("the status has the way out", lambda: "the agent needs network_mode: host" in curl(one, "/v1/console/status"))
+        assert json.loads(curl(one, "/v1/catalog/service/web")) == []

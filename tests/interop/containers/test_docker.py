@@ -1,0 +1,69 @@
+"""An agent follows Docker's own engine: its health checks, its stop signal, its shutdown and its crash. Only with ``TESTS_FULL_SIZE=1``."""
+
+from __future__ import annotations
+
+import httpx
+import pytest
+
+from tests.support.sizes import IS_FULL
+
+from .docker import DockerMachine, with_docker
+from .podman import Machine, machines_of
+from .test_source import ROSTRA, in_dns, wait_for
+
+pytestmark = [pytest.mark.skipif(not IS_FULL, reason="runs Docker: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(600)]
+
+
+def start_agent(machine: Machine) -> None:
+    machine.spawn(ROSTRA, "agent", "-dev", "-containers", f"-bind={machine.address}", f"-client={machine.address}")
+
+
+def serve(machine: Machine, port: int, *options: str) -> str:
+    """Starts an instance of ``web`` that ignores its stop signal, and returns the ID of its container."""
+    return machine.engine("run", "-d", f"-p{port}:80", "-lSERVICE_NAME=web", "--stop-timeout=1", *options, machine.busybox(), "httpd", "-f")
+
+
+def in_catalog(machine: Machine) -> list[int]:
+    return sorted(each["ServicePort"] for each in httpx.get(f"http://{machine.address}:8500/v1/catalog/service/web", timeout=30).json())
+
+
+@with_docker
+def test_dns_follows_health_and_the_stop_signal() -> None:
+    with machines_of(DockerMachine) as [one]:
+        start_agent(one)
+        checked = serve(one, 8081, "--health-cmd=test ! -e /ill", "--health-interval=1s", "--health-retries=1")
+        plain = serve(one, 8082)
+        wait_for("both are in DNS", lambda: in_dns(one, "web") == [8081, 8082])
+        one.engine("exec", checked, "touch", "/ill")
+        wait_for("unhealthy, and out of DNS", lambda: in_dns(one, "web") == [8082])
+        one.engine("kill", "--signal=TERM", plain)
+        wait_for("stopping, and out of DNS", lambda: in_dns(one, "web") == [])
+        assert in_catalog(one) == [8081, 8082]
+        one.engine("restart", plain)
+        wait_for("restarted, and in DNS", lambda: in_dns(one, "web") == [8082])
+
+
+@with_docker
+def test_no_instance_outlives_a_shutdown_of_docker() -> None:
+    ports = list(range(8081, 8090))
+    with machines_of(DockerMachine) as [one]:
+        start_agent(one)
+        for port in ports:
+            serve(one, port, "--restart=unless-stopped" if port == 8081 else "--restart=no")
+        wait_for("all are in DNS", lambda: in_dns(one, "web") == ports)
+        one.shut_down_engine()
+        wait_for("none is in the catalog", lambda: in_catalog(one) == [])
+        one.start_engine()
+        wait_for("the restarted one is back", lambda: in_dns(one, "web") == [8081])
+
+
+@with_docker
+def test_after_a_crash_of_docker_only_the_containers_that_live_stay_in_dns() -> None:
+    with machines_of(DockerMachine) as [one]:
+        start_agent(one)
+        serve(one, 8081)
+        process = one.engine("inspect", "--format={{.State.Pid}}", serve(one, 8082))
+        wait_for("both are in DNS", lambda: in_dns(one, "web") == [8081, 8082])
+        one.stop_engine()
+        one.run("busybox", "kill", "-KILL", process)
+        wait_for("the dead one is out of DNS", lambda: in_dns(one, "web") == [8081])
