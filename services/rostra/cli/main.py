@@ -71,7 +71,7 @@ CLIENTS = {
     "event": "Send an event to the agents of a datacenter",
     "explain": "Show why instances of a service are not in DNS",
     "force-leave": "Mark a failed member as left",
-    "grant": "Give a person the address, the authority and a token, in one file",
+    "grant": "Give a person or a program an address and a token, in one file",
     "info": "Show an agent's counters",
     "invite": "Print an invitation with which new machines join the cluster",
     "invite list": "List the invitations that are valid",

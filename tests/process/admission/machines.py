@@ -27,9 +27,9 @@ QUICK = (*FAST, '-hcl=autopilot { server_stabilization_time = "1s" }')
 class Machine:
     """A node with its data folder. ``output`` has all that its processes have ever printed."""
 
-    def __init__(self, site: Site, number: int, name: str) -> None:
+    def __init__(self, site: Site, number: int, name: str, host: str = "") -> None:
         self.name = name
-        self.host = f"127.0.33.{number}"
+        self.host = host or f"127.0.33.{number}"
         self.data = site.folder / str(number)
         self.api = Api(f"{self.host}:{site.ports.http}")
         self.dns = Resolver(self.host, site.ports.dns)
@@ -107,17 +107,17 @@ class Machine:
 class Site:
     """``flags`` are for every agent. ``token`` is the management token."""
 
-    def __init__(self, folder: Path, *flags: str) -> None:
+    def __init__(self, folder: Path, *flags: str, ports: Ports | None = None) -> None:
         self.folder = folder
         self.program = prepared_rostra()
-        self.ports = Ports.free()
+        self.ports = ports or Ports.free()
         self.admission_port = free_port()
         self.flags = [*self.ports.flags(), f"-admission-port={self.admission_port}", *QUICK, *flags]
         self.token = ""
         self.machines: list[Machine] = []
 
-    def machine(self, name: str) -> Machine:
-        self.machines.append(Machine(self, len(self.machines) + 1, name))
+    def machine(self, name: str, host: str = "") -> Machine:
+        self.machines.append(Machine(self, len(self.machines) + 1, name, host))
         return self.machines[-1]
 
     def first(self, name: str, *flags: str, roles: Sequence[str] = ("agent",)) -> Machine:
@@ -128,8 +128,8 @@ class Site:
 
 
 @contextmanager
-def site_in(folder: Path, *flags: str) -> Iterator[Site]:
-    site = Site(folder, *flags)
+def site_in(folder: Path, *flags: str, ports: Ports | None = None) -> Iterator[Site]:
+    site = Site(folder, *flags, ports=ports)
     try:
         yield site
     finally:

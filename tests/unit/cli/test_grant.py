@@ -6,6 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from rostra.cli.programs import PROGRAMS
+from rostra.common.access.rules import read_rules
+
 from .conftest import FakeAgent, Rostra
 
 LOCAL = "-addr=http://127.0.0.1:8500"
@@ -46,3 +49,36 @@ def test_commands_without_a_token_say_what_to_do(rostra: Rostra, agent: FakeAgen
     for command, words in (("status", "rostra grant"), ("members", "rostra grant"), ("leave", "SIGTERM")):
         assert words in rostra(command).err
         assert words not in rostra(command, "-token=t").err
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("a -program=postgres", "patroni"),
+        ("-program=vault", "NAME"),
+        ("a.b -program=vault", "NAME"),
+        ("a -program=patroni", "-for with the scope"),
+        ("a -program=terraform -for=/", "needs -for"),
+        ("a -program=rabbitmq -for=", "needs -for"),
+        ('a -program=patroni -for=a"b', "-for: "),
+        ("a -program=patroni -for=a/b", "-for: "),
+        ("a -program=vault -for=b", "takes no -for"),
+        ("a -program=vault -admin", "-admin"),
+        ("a -program=vault -addr=https://127.0.0.1:1", "-addr"),
+        ("a -for=b", "-for needs -program"),
+        ("a -dry-run", "-dry-run needs -program"),
+    ],
+)
+def test_bad_input_for_a_program_sends_nothing(rostra: Rostra, agent: FakeAgent, line: str, words: str) -> None:
+    done = rostra("grant", *line.split())
+    assert (done.code, words in done.err, agent.requests) == (1, True, [])
+
+
+def test_a_dry_run_prints_valid_rules_for_each_listed_program(rostra: Rostra, agent: FakeAgent, tmp_path: Path) -> None:
+    lines = rostra("grant", "-program", "list").out.splitlines()
+    assert len(lines) == len(PROGRAMS)
+    for line in lines:
+        rules = rostra("grant", "a", "-dry-run", "-program", line.split()[0], *(["-for=b"] if "-for" in line else [])).out
+        assert read_rules(rules)
+        assert ("session_prefix" in rules) == ("other programs' locks" in rules)
+    assert (agent.requests, list(tmp_path.iterdir())) == ([], [])

@@ -1,4 +1,4 @@
-"""``rostra grant``: writes one file with all that a person needs to reach the cluster: an address, the authority and a token."""
+"""``rostra grant``: writes one file with all that a person or a program needs: an address, the authority and a token."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ import os
 import re
 import shlex
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from ipaddress import ip_address
 from typing import Final, NamedTuple
 
@@ -17,6 +18,7 @@ from rostra.cli.files import FOR_OWNER, text_of, write_new
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused
 from rostra.cli.output import complain, print_line
+from rostra.cli.programs import LOCAL_AGENT, PLACEHOLDER, PROGRAMS, Recipe, listing, recipe_of
 from rostra.client.errors import BadSetting
 from rostra.client.settings import Agent
 from rostra.common.durations import format_duration
@@ -57,6 +59,16 @@ class Way(NamedTuple):
 
 
 def run(arguments: Sequence[str]) -> None:
+    options = _parser().parse(arguments)
+    if options.program == "list":
+        print_line(listing())
+    elif options.program:
+        _grant_to_program("".join(options.arguments), options)
+    else:
+        _grant_to_person("".join(options.arguments), options)
+
+
+def _parser() -> Parser:
     parser = Parser(
         "grant",
         """
@@ -67,6 +79,11 @@ def run(arguments: Sequence[str]) -> None:
 
             . ./alice.env && rostra members
 
+        With -program, the token has the rights that this program needs, in the policy program-PROGRAM-NAME. The address is the agent on the
+        program's machine. The output has the lines for the program's configuration:
+
+            rostra grant shop-db -program patroni -for shop
+
         To undo it, delete the token. The output and the file have the command for that.
         """,
         arguments="NAME",
@@ -74,27 +91,86 @@ def run(arguments: Sequence[str]) -> None:
     )
     add_http_flags(parser)
     parser.switch("read-only", "May read nodes, services and the state of the cluster, but no keys, tokens or gossip keys. This is the "
-                  "default, unless -admin, -policy or -role is given.")  # fmt: skip
+                  "default, unless -admin, -policy, -role or -program is given.")  # fmt: skip
     parser.switch("admin", "May do everything, also read every secret of the cluster.")
     parser.values("policy", "Has this policy; may be repeated.", metavar="name")
     parser.values("role", "Has this role; may be repeated.", metavar="name")
     parser.duration("ttl", "How long the token is valid, 1m to 24h; until it is deleted if it is not given.")
     parser.value("addr", f"Where the person reaches an agent, as HOST:PORT. By default, the HTTPS port of this agent, or port {HTTPS_PORT} "
-                 "of a server.", metavar="address")  # fmt: skip
+                 f"of a server. With -program, {LOCAL_AGENT}.", metavar="address")  # fmt: skip
     parser.value("file", "The file to write, instead of NAME.env.", metavar="path")
-    options = parser.parse(arguments)
-    name = "".join(options.arguments)
+    parser.value("program", 'Has the rights of this program. "list" shows the programs and their flags.', metavar="name",
+                 choices=(*PROGRAMS, "list"))  # fmt: skip
+    parser.value("for", "With -program: what the program owns, such as Patroni's scope or the path of Terraform's state.", default=None)
+    parser.value("prefix", 'With -program patroni: its namespace, instead of "service".', default=None, metavar="path")
+    parser.switch("dry-run", "With -program: prints the program's rules, and creates nothing.")
+    return parser
+
+
+def _grant_to_person(name: str, options: Namespace) -> None:
+    if stray := "dry-run" if options.dry_run else next(iter(_parameters(options)), ""):
+        raise BadRequest(f"-{stray} needs -program", field=stray)
     if not re.fullmatch(r"\w[\w.@+-]{0,63}", name):
         raise BadRequest("Give the person's NAME: at most 64 letters, digits and inner . - _ + @", field="NAME")
     if options.admin and options.read_only:
         raise BadRequest("-admin contradicts -read-only: leave one of them out", field="admin")
+    path = _new_path(name, options)
+    api = Api(options)
+    way = _way(api, _checked(options.addr) if options.addr else None)
+    policies = [*options.policy, *(["global-management"] if options.admin else [])]
+    if options.read_only or not (policies or options.role):
+        _provide_read_only(api)
+        policies.append(READ_ONLY)
+    facts = _issue(api, _wish(name, policies, options), name, way, path)
+    print_line(f"Wrote {path}. It is a secret: send it to {name} in a safe way.")
+    _print_facts({"Address": way.url, "Console": way.console, **facts})
+
+
+def _grant_to_program(name: str, options: Namespace) -> None:
+    if options.admin or options.read_only:
+        raise BadRequest("-program contradicts -admin and -read-only: add rights with -policy or -role", field="program")
+    if (name or not options.dry_run) and not re.fullmatch(r"\w[\w-]{0,63}", name, re.ASCII):
+        raise BadRequest("Give a NAME for the token and its policy: at most 64 letters, digits and inner - _", field="NAME")
+    agent = _checked(options.addr or LOCAL_AGENT)
+    recipe = recipe_of(options.program, _parameters(options), agent)
+    if options.dry_run:
+        print_line(f"{recipe.rules}# Can also {recipe.excess}.")
+        return
+    path = _new_path(name, options)
+    api = Api(options)
+    way = _way(api, agent)
+    policies, policy = AccessObjects(api, POLICIES), f"program-{options.program}-{name}"
+    with ExitStack() as rollback:
+        rules = _rules_of(policies, policy)
+        if rules is None:
+            created = policies.create({"Name": policy, "Description": "Created by rostra grant -program", "Rules": recipe.rules})
+            rollback.callback(policies.delete, created["ID"])
+        elif rules != recipe.rules:
+            raise Conflict(
+                f"The policy {policy} exists with other rules. Choose another NAME, or see them: rostra acl policy read -name {policy}"
+            )
+        facts = _issue(api, _wish(name, [policy, *options.policy], options), name, way, path)
+        rollback.pop_all()
+    print_line(f"Wrote {path}. It is a secret.")
+    _print_facts({"Address": way.url, **facts, "Can also": recipe.excess})
+    _print_settings(recipe, path)
+
+
+def _parameters(options: Namespace) -> dict[str, str]:
+    return {flag: value for flag in ("for", "prefix") if (value := getattr(options, flag)) is not None}
+
+
+def _new_path(name: str, options: Namespace) -> str:
     path = options.file or f"{name}.env"
     if os.path.lexists(path):
         raise Conflict(f"{path} already exists.")
-    api = Api(options)
-    way = _way(api, _checked(options.addr) if options.addr else None)
+    return path
+
+
+def _issue(api: Api, wish: Object, name: str, way: Way, path: str) -> dict[str, str]:
+    """Creates the token and its file, or neither. Returns the facts to print."""
     tokens = AccessObjects(api, TOKENS)
-    token = tokens.create(_wish(api, name, options))
+    token = tokens.create(wish)
     undo = f"rostra acl token delete -id {token['AccessorID']}"
     try:
         write_new(path, _script(name, way, token["SecretID"], undo).encode(), FOR_OWNER)
@@ -102,17 +178,21 @@ def run(arguments: Sequence[str]) -> None:
         tokens.delete(token["AccessorID"])
         raise
     rights = ", ".join(link["Name"] for field in ("Policies", "Roles") for link in token.get(field) or ())
-    until = f"{token['ExpirationTime'][:19].replace('T', ' ')} UTC" if options.ttl else "the token is deleted"
-    print_line(f"Wrote {path}. It is a secret: send it to {name} in a safe way.")
-    for label, text in (("Address", way.url), ("Console", way.console), ("Rights", rights), ("Valid until", until), ("To undo", undo)):
+    until = f"{token['ExpirationTime'][:19].replace('T', ' ')} UTC" if "ExpirationTTL" in wish else "the token is deleted"
+    return {"Rights": rights, "Valid until": until, "To undo": undo}
+
+
+def _print_facts(facts: Mapping[str, str]) -> None:
+    for label, text in facts.items():
         print_line(f"{label + ':':<13}{text}")
 
 
-def _wish(api: Api, name: str, options: Namespace) -> Object:
-    policies = [*options.policy, *(["global-management"] if options.admin else [])]
-    if options.read_only or not (policies or options.role):
-        _provide_read_only(api)
-        policies.append(READ_ONLY)
+def _print_settings(recipe: Recipe, path: str) -> None:
+    token = f"Replace {PLACEHOLDER} with CONSUL_HTTP_TOKEN of {path}" if PLACEHOLDER in recipe.settings else f"Load {path} before each run"
+    print_line(f"\nAdd these lines to {recipe.file}. {token}.\n\n{recipe.settings}")
+
+
+def _wish(name: str, policies: Sequence[str], options: Namespace) -> Object:
     return {
         "Description": f"Granted to {name}",
         "Policies": [{"Name": each} for each in policies],
@@ -123,11 +203,16 @@ def _wish(api: Api, name: str, options: Namespace) -> Object:
 
 def _provide_read_only(api: Api) -> None:
     policies = AccessObjects(api, POLICIES)
-    found = next((each for each in policies.all() if each["Name"].lower() == READ_ONLY), None)
-    if found is None:
+    rules = _rules_of(policies, READ_ONLY)
+    if rules is None:
         policies.create({"Name": READ_ONLY, "Description": "The default of rostra grant", "Rules": RULES})
-    elif policies.read(found["ID"])["Rules"] != RULES:
+    elif rules != RULES:
         complain(f"Warning: the policy {READ_ONLY} was changed: rostra acl policy read -name {READ_ONLY} shows what it permits")
+
+
+def _rules_of(policies: AccessObjects, name: str) -> str | None:
+    found = next((each for each in policies.all() if each["Name"].lower() == name.lower()), None)
+    return None if found is None else str(policies.read(found["ID"])["Rules"])
 
 
 def _checked(address: str) -> Agent:

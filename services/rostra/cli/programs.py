@@ -1,0 +1,202 @@
+"""The programs that ``rostra grant -program`` knows: their rights and their settings. A program is listed only if a test runs it with
+these rights."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from string import Template
+from textwrap import dedent
+from typing import Final, NamedTuple
+
+from rostra.client.settings import Agent
+from rostra.errors import BadRequest
+
+LOCAL_AGENT: Final = "http://127.0.0.1:8500"
+PLACEHOLDER: Final = "TOKEN"
+"""Stands for the token in settings, which are printed."""
+_VALUE: Final = re.compile(r"[\w.-]+(/[\w.-]+)*", re.ASCII)
+"""Needs no escaping in rules, or in any program's settings."""
+_VALUE_MAX: Final = 128
+
+
+class Parameter(NamedTuple):
+    """What ``-for`` or ``-prefix`` means to a program. The flag is required if there is no default."""
+
+    meaning: str
+    default: str = ""
+    is_path: bool = False
+
+
+class Program(NamedTuple):
+    """Rules and settings are templates of ``$for``, ``$prefix``, ``$label`` (``$for`` as a DNS label) and the agent's address."""
+
+    parameters: Mapping[str, Parameter]
+    write: Sequence[str]
+    read: Sequence[str]
+    excess: str
+    """What the token can do beyond its purpose."""
+    file: str
+    settings: str
+
+
+class Recipe(NamedTuple):
+    """A program's texts, filled in."""
+
+    rules: str
+    excess: str
+    file: str
+    settings: str
+
+
+_SESSIONS: Final = 'session_prefix ""'
+_SERVICES: Final = 'service_prefix ""'
+_NODES: Final = 'node_prefix ""'
+_AGENTS: Final = 'agent_prefix ""'
+_RELEASE_LOCKS: Final = "destroy any session, which releases other programs' locks"
+_READ_AGENTS: Final = "read every agent's settings, metrics and log"
+
+_TERRAFORM: Final = Program(
+    parameters={"for": Parameter("the path of the state", is_path=True)},
+    write=('key "$for"', 'key_prefix "$for/"', 'key_prefix "$for-env:"', _SESSIONS),  # state, lock and chunks, workspaces
+    read=(),
+    excess=_RELEASE_LOCKS,
+    file="main.tf",
+    settings="""
+        terraform {
+          backend "consul" { path = "$for" }
+        }""",
+)
+
+PROGRAMS: Final[Mapping[str, Program]] = {
+    "external-checks": Program(
+        parameters={"for": Parameter("the prefix of the external nodes' names")},
+        write=('node_prefix "$for"', 'service "rostra-external-checks"'),
+        read=(_NODES, _SERVICES),
+        excess="change or remove any node whose name begins with $for",
+        file="the agent's configuration",
+        settings="""
+            external_checks {
+              enabled = true
+              allow   = ["NETWORK"] # the addresses that this agent may call, such as 10.20.0.0/16
+              token   = "TOKEN"
+            }""",
+    ),
+    "nomad": Program(
+        parameters={},
+        write=(_SERVICES,),
+        read=(_NODES, _AGENTS),
+        excess=f"register or remove any service; {_READ_AGENTS}",
+        file="nomad.hcl",
+        settings="""
+            consul {
+              address = "$address"
+              token   = "TOKEN"
+              service_identity { aud = ["consul.io"], ttl = "1h" }
+              task_identity    { aud = ["consul.io"], ttl = "1h" }
+            }""",
+    ),
+    "opentofu": _TERRAFORM,
+    "patroni": Program(
+        parameters={"for": Parameter("the scope"), "prefix": Parameter("the namespace", "service", is_path=True)},
+        write=('service "$label"', 'key_prefix "$prefix/$for/"', _SESSIONS),
+        read=(),
+        excess=_RELEASE_LOCKS,
+        file="patroni.yml",
+        settings="""
+            scope: "$for"
+            namespace: "/$prefix/"
+            consul:
+              host: "$address"
+              token: "TOKEN"
+              register_service: true""",
+    ),
+    "prometheus": Program(
+        parameters={},
+        write=(),
+        read=(_SERVICES, _NODES, _AGENTS),  # It asks its agent for the name of the datacenter.
+        excess=_READ_AGENTS,
+        file="prometheus.yml",
+        settings="""
+            scrape_configs:
+              - job_name: services
+                consul_sd_configs:
+                  - {server: "$address", token: "TOKEN", tags: [metrics]}""",
+    ),
+    "rabbitmq": Program(
+        parameters={"for": Parameter("the service", "rabbitmq")},
+        write=('service "$for"', 'key_prefix "rabbitmq/"', _SESSIONS),
+        read=(_NODES,),
+        excess=_RELEASE_LOCKS,
+        file="rabbitmq.conf",
+        settings="""
+            cluster_formation.peer_discovery_backend = consul
+            cluster_formation.consul.host = $host
+            cluster_formation.consul.port = $port
+            cluster_formation.consul.acl_token = TOKEN
+            cluster_formation.consul.svc = $for""",
+    ),
+    "terraform": _TERRAFORM,
+    "traefik": Program(
+        parameters={},
+        write=(),
+        read=(_SERVICES, _NODES, 'key "traefik"', 'key_prefix "traefik/"'),
+        excess="read the services that it does not route",
+        file="traefik.yml",
+        settings="""
+            providers:
+              consulCatalog:
+                endpoint: {address: "$address", token: "TOKEN"}
+                exposedByDefault: false
+                watch: true""",
+    ),
+    "vault": Program(
+        parameters={},
+        write=('service "vault"', 'key_prefix "vault/"', _SESSIONS),
+        read=(_AGENTS,),
+        excess=f"{_RELEASE_LOCKS}; {_READ_AGENTS}",
+        file="vault.hcl",
+        settings="""
+            storage "consul"              { address = "$address", token = "TOKEN" }
+            service_registration "consul" { address = "$address", token = "TOKEN" }""",
+    ),
+}
+
+
+def recipe_of(name: str, flags: Mapping[str, str], agent: Agent) -> Recipe:
+    """Fills in a program's texts. ``flags`` has ``for`` and ``prefix`` if they were given. Raises ``BadRequest``."""
+    program = PROGRAMS[name]
+    for flag in flags:
+        if flag not in program.parameters:
+            raise BadRequest(f"-program {name} takes no -{flag}", field=flag)
+    if (agent.is_tls or agent.socket_path) and {"address", "host"} & {*Template(program.settings).get_identifiers()}:
+        raise BadRequest(f"-addr: the settings for {name} need the HTTP port on its own machine, such as {LOCAL_AGENT}", field="addr")
+    values = {flag: _checked(name, flag, each, flags.get(flag, each.default)) for flag, each in program.parameters.items()}
+    values["label"] = re.sub("[._]", "-", values.get("for", "").lower())
+    values |= {"address": agent.url.partition("://")[2], "host": agent.host, "port": str(agent.port)}
+    levels = {"write": program.write, "read": program.read}
+    rules = "".join(f'{resource} {{ policy = "{level}" }}\n' for level, resources in levels.items() for resource in resources)
+    return Recipe(*(Template(text).substitute(values) for text in (rules, program.excess, program.file, dedent(program.settings).strip())))
+
+
+def listing() -> str:
+    """One line for each program, with its flags."""
+    lines = []
+    for name, program in PROGRAMS.items():
+        flags = (
+            f"-{flag}: {each.meaning}" + (f" (default: {each.default})" if each.default else "")
+            for flag, each in program.parameters.items()
+        )
+        lines.append(f"{name:<17}{'; '.join(flags)}".rstrip())
+    return "\n".join(lines)
+
+
+def _checked(name: str, flag: str, parameter: Parameter, value: str) -> str:
+    if parameter.is_path:
+        value = value.strip("/")  # Patroni's namespace is written "/service/", but no key begins with a slash.
+    if not value:
+        raise BadRequest(f"-program {name} needs -{flag} with {parameter.meaning}", field=flag)
+    if len(value) > _VALUE_MAX or not _VALUE.fullmatch(value) or ("/" in value and not parameter.is_path):
+        signs = ". - _ /" if parameter.is_path else ". - _"
+        raise BadRequest(f"-{flag}: {parameter.meaning} may have at most {_VALUE_MAX} letters, digits and {signs}", field=flag)
+    return value
