@@ -651,6 +651,106 @@ class ListLocalChecksResponse(_message.Message):
 Global___ListLocalChecksResponse: _TypeAlias = ListLocalChecksResponse  # noqa: Y015
 
 @_typing.final
+class ListRefusedEntriesRequest(_message.Message):
+    """ListRefusedEntriesRequest narrows the list."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_NAME_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    service_name: _builtins.str
+    """Only what concerns this node's instances of this service, in any letter case; empty: all."""
+    paged: _builtins.bool
+    """Return one page. The next one is requested with "after". Unset: all, which fails if it is too large for a message."""
+    after: _builtins.str
+    """"next" of the page before; empty: from the first."""
+    def __init__(
+        self,
+        *,
+        service_name: _builtins.str = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "paged", b"paged", "service_name", b"service_name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListRefusedEntriesRequest: _TypeAlias = ListRefusedEntriesRequest  # noqa: Y015
+
+@_typing.final
+class ListRefusedEntriesResponse(_message.Message):
+    """ListRefusedEntriesResponse has the entries that the caller may read. The checks of a refused service are left out."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.str
+    """With "paged": "after" for the next page. Empty: this is the last one."""
+    @_builtins.property
+    def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___RefusedEntry]:
+        """In a stable order."""
+
+    def __init__(
+        self,
+        *,
+        entries: _abc.Iterable[Global___RefusedEntry] | None = ...,
+        next: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "next", b"next"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListRefusedEntriesResponse: _TypeAlias = ListRefusedEntriesResponse  # noqa: Y015
+
+@_typing.final
+class RefusedEntry(_message.Message):
+    """RefusedEntry is a check, a service, or without both IDs the node itself."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SERVICE_ID_FIELD_NUMBER: _builtins.int
+    SERVICE_NAME_FIELD_NUMBER: _builtins.int
+    CHECK_ID_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    ADVICE_FIELD_NUMBER: _builtins.int
+    service_id: _builtins.str
+    """ID of the service, or of the check's service."""
+    service_name: _builtins.str
+    """Name of that service."""
+    check_id: _builtins.str
+    """Empty: the entry is no check."""
+    source: _builtins.str
+    """What defines the entry, for people: "a configuration file", "container web-1". Empty for the node."""
+    reason: _builtins.str
+    """Why it is refused, for people. Names the missing right, if there is one."""
+    advice: _builtins.str
+    """What to do, for people; may be empty."""
+    def __init__(
+        self,
+        *,
+        service_id: _builtins.str = ...,
+        service_name: _builtins.str = ...,
+        check_id: _builtins.str = ...,
+        source: _builtins.str = ...,
+        reason: _builtins.str = ...,
+        advice: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advice", b"advice", "check_id", b"check_id", "reason", b"reason", "service_id", b"service_id", "service_name", b"service_name", "source", b"source"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RefusedEntry: _TypeAlias = RefusedEntry  # noqa: Y015
+
+@_typing.final
 class UpdateTtlRequest(_message.Message):
     """UpdateTtlRequest is a heartbeat."""
 

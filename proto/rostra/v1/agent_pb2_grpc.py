@@ -86,6 +86,11 @@ class AgentServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_agent__pb2.ListLocalChecksRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_agent__pb2.ListLocalChecksResponse.FromString,
                 _registered_method=True)
+        self.ListRefusedEntries = channel.unary_unary(
+                '/rostra.v1.AgentService/ListRefusedEntries',
+                request_serializer=rostra_dot_v1_dot_agent__pb2.ListRefusedEntriesRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_agent__pb2.ListRefusedEntriesResponse.FromString,
+                _registered_method=True)
         self.UpdateTtl = channel.unary_unary(
                 '/rostra.v1.AgentService/UpdateTtl',
                 request_serializer=rostra_dot_v1_dot_agent__pb2.UpdateTtlRequest.SerializeToString,
@@ -197,6 +202,13 @@ class AgentServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListRefusedEntries(self, request, context):
+        """ListRefusedEntries returns what this node could not register because the catalog refuses it. Since version 0.5.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def UpdateTtl(self, request, context):
         """UpdateTtl sets the state of a TTL check and restarts its time.
         """
@@ -301,6 +313,11 @@ def add_AgentServiceServicer_to_server(servicer, server):
                     servicer.ListLocalChecks,
                     request_deserializer=rostra_dot_v1_dot_agent__pb2.ListLocalChecksRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_agent__pb2.ListLocalChecksResponse.SerializeToString,
+            ),
+            'ListRefusedEntries': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListRefusedEntries,
+                    request_deserializer=rostra_dot_v1_dot_agent__pb2.ListRefusedEntriesRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_agent__pb2.ListRefusedEntriesResponse.SerializeToString,
             ),
             'UpdateTtl': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateTtl,
@@ -588,6 +605,33 @@ class AgentService(object):
             '/rostra.v1.AgentService/ListLocalChecks',
             rostra_dot_v1_dot_agent__pb2.ListLocalChecksRequest.SerializeToString,
             rostra_dot_v1_dot_agent__pb2.ListLocalChecksResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListRefusedEntries(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AgentService/ListRefusedEntries',
+            rostra_dot_v1_dot_agent__pb2.ListRefusedEntriesRequest.SerializeToString,
+            rostra_dot_v1_dot_agent__pb2.ListRefusedEntriesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -55,6 +55,8 @@ class AgentServiceStub:
     """DeregisterCheck removes a check of this node."""
     ListLocalChecks: _grpc.UnaryUnaryMultiCallable[_agent_pb2.ListLocalChecksRequest, _agent_pb2.ListLocalChecksResponse]
     """ListLocalChecks returns this node's checks."""
+    ListRefusedEntries: _grpc.UnaryUnaryMultiCallable[_agent_pb2.ListRefusedEntriesRequest, _agent_pb2.ListRefusedEntriesResponse]
+    """ListRefusedEntries returns what this node could not register because the catalog refuses it. Since version 0.5."""
     UpdateTtl: _grpc.UnaryUnaryMultiCallable[_agent_pb2.UpdateTtlRequest, _agent_pb2.UpdateTtlResponse]
     """UpdateTtl sets the state of a TTL check and restarts its time."""
     SetMaintenance: _grpc.UnaryUnaryMultiCallable[_agent_pb2.SetMaintenanceRequest, _agent_pb2.SetMaintenanceResponse]
@@ -101,6 +103,8 @@ class AgentServiceAsyncStub(AgentServiceStub):
     """DeregisterCheck removes a check of this node."""
     ListLocalChecks: _aio.UnaryUnaryMultiCallable[_agent_pb2.ListLocalChecksRequest, _agent_pb2.ListLocalChecksResponse]  # type: ignore[assignment]
     """ListLocalChecks returns this node's checks."""
+    ListRefusedEntries: _aio.UnaryUnaryMultiCallable[_agent_pb2.ListRefusedEntriesRequest, _agent_pb2.ListRefusedEntriesResponse]  # type: ignore[assignment]
+    """ListRefusedEntries returns what this node could not register because the catalog refuses it. Since version 0.5."""
     UpdateTtl: _aio.UnaryUnaryMultiCallable[_agent_pb2.UpdateTtlRequest, _agent_pb2.UpdateTtlResponse]  # type: ignore[assignment]
     """UpdateTtl sets the state of a TTL check and restarts its time."""
     SetMaintenance: _aio.UnaryUnaryMultiCallable[_agent_pb2.SetMaintenanceRequest, _agent_pb2.SetMaintenanceResponse]  # type: ignore[assignment]
@@ -198,6 +202,14 @@ class AgentServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_agent_pb2.ListLocalChecksResponse, _abc.Awaitable[_agent_pb2.ListLocalChecksResponse]]:
         """ListLocalChecks returns this node's checks."""
+
+    @_abc_1.abstractmethod
+    def ListRefusedEntries(
+        self,
+        request: _agent_pb2.ListRefusedEntriesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_agent_pb2.ListRefusedEntriesResponse, _abc.Awaitable[_agent_pb2.ListRefusedEntriesResponse]]:
+        """ListRefusedEntries returns what this node could not register because the catalog refuses it. Since version 0.5."""
 
     @_abc_1.abstractmethod
     def UpdateTtl(

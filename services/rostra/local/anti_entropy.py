@@ -16,9 +16,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import NO_DEFINITION, SERF_HEALTH, Check, Deregistration, Node, Registration, Service
+from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, Value, node_check_key, node_service_key
 from rostra.local.core import MAINTENANCE, LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
+from rostra.local.refusal_advice import described
 from rostra.local.refusals import HiddenFailures, Refusals
 from rostra.local.rules import MAX_SYNC_BYTES, command_bytes
 from rostra.local.spellings import catalog_key
@@ -94,6 +96,14 @@ class AntiEntropy:
     def has_due(self) -> bool:
         """Whether any key must be sent now."""
         return bool(self._differing)
+
+    def refusals(self) -> Iterator[RefusedEntry]:
+        """Yields the refused registrations. A refused service stands for its checks too."""
+        for key, error in self._refusals.errors().items():
+            here = self._here(key)
+            is_covered = isinstance(here, Check) and catalog_key(node_service_key(here.service_id)) in self._refusals
+            if here is not None and not is_covered and not self._is_built_in(key):
+                yield described(self._state, here, error)
 
     def has_service(self, service_id: str) -> bool:
         """Whether the catalog is known to have the service."""
@@ -200,7 +210,7 @@ class AntiEntropy:
         for key in step.leaves:
             self._judge(key, now)
 
-    def refused(self, step: Step, now: float, jitter: float = 1.0) -> bool:
+    def refused(self, step: Step, now: float, jitter: float = 1.0, error: str = "") -> bool:
         """Records that the catalog refused the step. Its entries are sent again after they change, or after a pause. Returns whether this
         is news, and not the refusal of the same entry again. If the catalog may have an older state of a refused service, its checks stay
         due: on their own they need fewer rights."""
@@ -212,7 +222,7 @@ class AntiEntropy:
                     continue
                 self._hidden.refused(key, value)
             if here is value or (isinstance(here, Check) and here == value):
-                is_news |= self._refusals.add(key, here, now, jitter)
+                is_news |= self._refusals.add(key, here, now, jitter, error)
         self._end(step, now)
         return is_news
 

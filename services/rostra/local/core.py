@@ -167,6 +167,10 @@ class LocalState:
         """Whether a source other than the files defines the entry."""
         return key in self._origins
 
+    def origin(self, key: str) -> Origin | None:
+        """What defines the entry, if that is a source other than the files."""
+        return self._origins.get(key)
+
     def has_origin(self, origin: Origin) -> bool:
         """Whether any entry is from this origin."""
         return origin in self._keys_of

@@ -15,6 +15,7 @@ from prometheus_client import Gauge
 from rostra.common.client_tls import OwnTls
 from rostra.common.model.catalog import Check, HealthStatus, Service
 from rostra.common.model.lag import Lag
+from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import SEPARATOR
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
 from rostra.errors import NotFound, RostraError
@@ -102,6 +103,10 @@ class LocalDriver:
     def refused_entries(self) -> int:
         """Number of entries of this node that the catalog lacks because it refuses them."""
         return self._push.refused_entries
+
+    def refusals(self) -> list[RefusedEntry]:
+        """As ``Push.refusals``."""
+        return self._push.refusals()
 
     def lag(self) -> Lag | None:
         """As ``Push.lag``."""

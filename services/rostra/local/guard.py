@@ -15,6 +15,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import Check, Service
 from rostra.common.model.events import Event
 from rostra.common.model.proxies import destination_of
+from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.local.core import LocalState
 
@@ -82,6 +83,10 @@ class Guard:
             for check in checks
             if (caller.allows(Resource.SERVICE, Level.READ, check.service_name) if check.service_id else sees_node)
         )
+
+    def sees_refusal(self, state: LocalState, entry: RefusedEntry) -> bool:
+        resource, name = (Resource.SERVICE, entry.service_name) if entry.service_id else (Resource.NODE, state.node.name)
+        return self._caller is None or self._caller.allows(resource, Level.READ, name)
 
     def visible_events(self, events: Sequence[Event]) -> Sequence[Event]:
         if self._caller is None:

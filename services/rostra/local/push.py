@@ -18,6 +18,7 @@ from rostra.common.model.catalog import Deregistration, Node, Registration
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.lag import Lag
+from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import NO_NAME, NODE_ENTRY_KEY, Topic, TopicKind
 from rostra.common.rpc.caller import IS_SYNC, acting_for
 from rostra.common.tracing.steps import STEP
@@ -27,6 +28,7 @@ from rostra.local.callers import Callers
 from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
 from rostra.local.node_refusal import NodeRefusal
+from rostra.local.refusal_advice import described
 from rostra.local.spellings import catalog_key
 from rostra.local.tags.file import TagFile
 from rostra.views.activity import IS_BACKGROUND
@@ -143,6 +145,12 @@ class Push:
     def is_refused(self) -> bool:
         """Whether the catalog keeps the name or the ID of this node for another machine."""
         return self._refusal.lasts
+
+    def refusals(self) -> list[RefusedEntry]:
+        """The registrations that the catalog refuses."""
+        if self._refusal.lasts:
+            return [RefusedEntry(reason="another machine has the name or the ID of the node", advice="rostra status says more.")]
+        return list(self._difference.refusals())
 
     def lag(self) -> Lag | None:
         """Since when the oldest change waits for the catalog, for whatever reason; None if none does."""
@@ -382,10 +390,13 @@ class Push:
                 return None
             refusals.append(refusal)
             credentials = credentials.after(refusal)
-        is_news = self._difference.refused(step, loop.time(), self._rng.uniform(1.0, 1.5))
         first, *others = map(str, refusals)
+        is_news = self._difference.refused(step, loop.time(), self._rng.uniform(1.0, 1.5), first)
         reason = f"{first}; with the agent's tokens: {'; '.join(others)}" if others else first
-        log.log(logging.WARNING if is_news else logging.DEBUG, "the catalog refuses %s", step.action, extra={"reason": reason})
+        about, entry = {"reason": reason}, next(iter(step.leaves.values()))
+        if entry is not None and (advice := described(self._state, entry, first).advice):
+            about["advice"] = advice
+        log.log(logging.WARNING if is_news else logging.DEBUG, "the catalog refuses %s", step.action, extra=about)
         if isinstance(refusals[0], LASTING):
             await self._withdraw(step, loop, is_news=is_news)
         self._settle(step.leaves)

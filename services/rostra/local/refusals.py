@@ -22,6 +22,7 @@ class _Refusal(Struct, frozen=True):
     entry: object
     again_at: float
     pause_s: float
+    error: str
 
 
 class Refusals:
@@ -45,14 +46,14 @@ class Refusals:
             heapq.heappop(self._times)
         return self._times[0][0] if self._times else None
 
-    def add(self, key: str, entry: object, now: float, jitter: float) -> bool:
+    def add(self, key: str, entry: object, now: float, jitter: float, error: str = "") -> bool:
         """Records a refusal. Returns whether it is news, and not that of an entry sent again. ``jitter`` (1 or more) lengthens the pause,
         so that the agents of a cluster do not send at the same time."""
         before = self._by_key.get(key)
         is_news = before is None or before.entry is not entry
         pause_s = FIRST_S if before is None or is_news else min(before.pause_s * 2, LONGEST_S)
         again_at = now + pause_s * jitter
-        self._by_key[key] = _Refusal(entry, again_at, pause_s)
+        self._by_key[key] = _Refusal(entry, again_at, pause_s, error)
         heapq.heappush(self._times, (again_at, key))
         return is_news
 
@@ -63,6 +64,10 @@ class Refusals:
             self.forget(key)
             return False
         return refusal is not None and now < refusal.again_at
+
+    def errors(self) -> dict[str, str]:
+        """The catalog's last answer, by key."""
+        return {key: refusal.error for key, refusal in self._by_key.items()}
 
     def forget(self, key: str) -> None:
         self._by_key.pop(key, None)
@@ -76,7 +81,7 @@ class Refusals:
 
     def end_pauses(self) -> list[str]:
         """Makes all entries due, because the rights may have changed. Returns their keys."""
-        self._by_key = {key: _Refusal(refusal.entry, 0.0, FIRST_S) for key, refusal in self._by_key.items()}
+        self._by_key = {key: _Refusal(refusal.entry, 0.0, FIRST_S, refusal.error) for key, refusal in self._by_key.items()}
         self._times = []
         return list(self._by_key)
 

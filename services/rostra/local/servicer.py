@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import CHECK, SERVICE, compile_filter
@@ -225,6 +225,20 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
         checks = state.checks_concerning(("", *concerning))
         return checks if any(map(state.service, concerning)) else guard.visible_checks(state, checks)  # an unknown ID grants nothing
 
+    async def ListRefusedEntries(self, request: agent_pb2.ListRefusedEntriesRequest, context: Any) -> agent_pb2.ListRefusedEntriesResponse:
+        guard = await self._guard()
+        state, name, answer = self._driver.state, request.service_name.lower(), agent_pb2.ListRefusedEntriesResponse()
+        if name and not any(service.name.lower() == name for service in guard.visible_services(state.services().values())):
+            return answer
+        entries = (
+            agent_pb2.RefusedEntry(**asdict(entry))
+            for entry in self._driver.refusals()
+            if guard.sees_refusal(state, entry) and (not name or entry.service_name.lower() in ("", name))
+        )
+        following = sorted((entry for entry in entries if _refusal_key(entry) > request.after), key=_refusal_key)
+        answer.next = first_page(answer.entries, following, _refusal_key, paged=request.paged)
+        return answer
+
     async def UpdateTtl(self, request: agent_pb2.UpdateTtlRequest, context: Any) -> agent_pb2.UpdateTtlResponse:
         if request.status == catalog_pb2.HEALTH_STATUS_UNSPECIFIED:
             raise BadRequest("status is required: passing, warning or critical", field="status")
@@ -322,3 +336,7 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
 def _shown(definition: CheckDefinition) -> CheckDefinition:
     """Returns only interval and timeout, because headers and arguments may be secret."""
     return CheckDefinition(interval_s=definition.interval_s, timeout_s=definition.timeout_s)
+
+
+def _refusal_key(entry: agent_pb2.RefusedEntry) -> str:
+    return f"check {entry.check_id}" if entry.check_id else f"service {entry.service_id}"

@@ -195,6 +195,7 @@ ELSEWHERE = {
     "/v1/openapi.json": "not of Consul; test_schemathesis.py",
     "/v1/openapi.html": "likewise",
     "/v1/snapshot": "each file has its own time and indexes; tests/interop/backup/test_consuls_file.py",
+    "/v1/agent/refused": "not of Consul; tests/process/admission/test_services_in_files.py",
     "/v1/agent/processes": "not of Consul; tests/process/test_node_processes.py",
     "/v1/catalog/maintenance/{node}": "not of Consul; tests/process/cluster/test_maintenance.py",
     "/v1/operator/usage": "Consul 1.8.7 lacks it",

@@ -15,6 +15,7 @@ from grpc import aio
 from rostra.agent.doors.gossip_servicer import PublicGossip
 from rostra.agent.doors.parts import SERVICES_OF
 from rostra.common.model.events import Event, encode_event
+from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
@@ -54,6 +55,7 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "RegisterCheck": {"check": {"name": "new", "definition": {"ttl_ms": 1000}}},
     "DeregisterCheck": {"check_id": "disk"},
     "ListLocalChecks": {},
+    "ListRefusedEntries": {},
     "UpdateTtl": {"check_id": "disk", "status": catalog_pb2.HEALTH_STATUS_PASSING},
     "SetMaintenance": {"enable": True},
     "Join": {"addresses": ["n2"]},
@@ -84,6 +86,7 @@ class VisibleToOne(Catalog):
 async def node(tmp_path: Path) -> AsyncIterator[Node]:
     async with guarded_node(tmp_path) as node:
         await node.log.receive(*encode_event(Event("00000000-0000-0000-0000-000000000001", "deploy")), 1)
+        node.driver.refusals = lambda: [RefusedEntry("w1", "web"), RefusedEntry(check_id="disk")]
         yield node
 
 

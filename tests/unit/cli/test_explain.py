@@ -207,3 +207,21 @@ def test_a_check_that_no_agent_runs_is_shown_although_it_passes(rostra: Rostra, 
     (line,) = outcome.out.splitlines()[3:]
     assert (cells(line)[0], cells(line)[3], cells(line)[-1]) == ("web-2", "yes", 'passing; no agent runs the check "port"')
     assert outcome.code == exits.OK
+
+
+def test_refused_entries_follow_the_instances(rostra: Rostra, agent: FakeAgent) -> None:
+    show(agent, row("a", IN_DNS))
+    entry = {"ServiceID": "b", "ServiceName": "web", "CheckID": "c", "Source": "container b", "Reason": "no right", "Advice": "Grant it."}
+    agent.answers["GET /v1/agent/refused"] = [entry] * 12
+    outcome = rostra("explain", "web")
+    line = 'This agent could not register check "c" of instance "b", from container b: no right'
+    assert (outcome.code, outcome.out.splitlines()[2:]) == (exits.OK, [*[line] * 10, "-format=json lists 2 more.", "Grant it."])
+    assert json.loads(rostra("explain", "-format=json", "web").out)["refused"] == [entry] * 12
+    assert "register" not in rostra("explain", "-datacenter=other", "web").out
+
+
+def test_an_agent_that_cannot_list_its_refused_entries_says_so(rostra: Rostra, agent: FakeAgent) -> None:
+    show(agent, row("a", IN_DNS))
+    agent.answers["GET /v1/agent/refused"] = (500, "the role local is down")
+    outcome = rostra("explain", "web")
+    assert (outcome.code, outcome.err.startswith("It is unknown whether the agent has instances")) == (exits.OK, True)

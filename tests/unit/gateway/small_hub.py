@@ -26,6 +26,7 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.events import Event
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.common.role_clients.agent import AgentDescription, LocalCheck
 from rostra.common.role_clients.consensus import Configuration, RaftMember
@@ -302,6 +303,9 @@ class SmallAgent:
         if known.id not in self.services:
             raise NotFound("no service")
         return self.services[known.id]
+
+    async def list_refused(self, service_name: str = "") -> Sequence[RefusedEntry]:
+        return ()
 
     async def list_checks(self, *, concerning: Sequence[str] = ()) -> Sequence[Check]:
         found = [self.checks[key] for key in sorted(self.checks)]

@@ -12,6 +12,7 @@ from rostra.cli.console_data import Row, answers, clock, duration, first_line, l
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain, print_json, print_table, print_text
+from rostra.cli.refused_entries import refusals_text, refused_entries
 from rostra.errors import BadRequest, NotFound, Unavailable
 
 COLOURS: Final = {"no": "red", "partly": "yellow", "yes": "green"}
@@ -45,7 +46,7 @@ def run(arguments: Sequence[str]) -> int:
         "explain",
         """
         Shows how many instances of a service DNS answers contain, and why the others are left out: the check, since when, and the first
-        line of its output. The agent that is asked explains its own answers.
+        line of its output. The agent that is asked explains its own answers, and names what it could not register itself.
 
             rostra explain web
 
@@ -71,7 +72,8 @@ def _explain(api: Api, service: str, options: Namespace) -> int:
     rows = list({(row["node"], row["id"]): row for part in parts for row in part["rows"]}.values())
     for text in (limited := limits(first)):
         complain(text)
-    if not rows:
+    refused = [] if options.datacenter else refused_entries(api, service)
+    if not rows and not refused:
         raise NotFound(f'No instance of "{service}" is visible' if limited else _unknown(api, service))
     if first.get("dns_service") == UNKNOWN:
         complain("It is unknown whether the dns service of the agent's node runs. This is what it would answer.")
@@ -81,12 +83,17 @@ def _explain(api: Api, service: str, options: Namespace) -> int:
     if options.format == "json":
         named = {"service": service, "dns_name": first["dns_name"], "dns_ttl_s": first["dns_ttl_s"]}
         limiting = {name: first[name] for name in ("hidden", "known_leader", "dns_service") if name in first}
-        print_json({**named, **limiting, "total": len(rows), "dns_answered": answered, "rows": shown})
+        listed = {"rows": shown, "refused": refused} if refused else {"rows": shown}
+        print_json({**named, **limiting, "total": len(rows), "dns_answered": answered, **listed})
     else:
-        print_text(_summary(service, first, rows, answered))
+        print_text(
+            _summary(service, first, rows, answered) if rows else f"{service}: no {'visible ' if limited else ''}instance is in DNS\n"
+        )
         if shown:
             print_text("\n")
             print_table([HEADER, *(_cells(row, first["now_ms"]) for row in shown)], COLOURS)
+        if refused:
+            print_text(f"\n{refusals_text(refused)}")
     return exits.OK if answered else exits.NO_MATCH
 
 

@@ -2,6 +2,7 @@
 
 ``identity``       which node a process belongs to
 ``processes``      the processes of a node
+``refused_entry``  an entry of a node that the catalog refuses
 ``lag``            since when an effect is missing; if that lasts, it is a trouble
 ``troubles``       registry: the lasting conditions that ``rostra status`` names, and their gossip tag
 ``addresses``      HOST:PORT

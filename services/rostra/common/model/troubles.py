@@ -35,7 +35,7 @@ KINDS: Final[Mapping[str, Kind]] = {
         "sync",
         True,
         "Changes of this node's services or checks do not reach the log, so other nodes answer with an old state of them.",
-        "Mend what the last error or another verdict names. If an entry is refused, give it a token that may write it. The log has more.",
+        "Mend what the last error or another verdict names. If an entry is refused, rostra explain SERVICE at this node says what to do.",
         is_gossiped=False,
     ),
     "stale_views": Kind(

@@ -12,6 +12,7 @@ from msgspec import Struct, field
 from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, HealthStatus, Service
 from rostra.common.model.identity import Identity
 from rostra.common.model.proto import check_from_proto, definition_to_proto, service_from_proto, service_to_proto, status_to_proto
+from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.role_clients.calls import answer_of, messages_of
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import all_pages
@@ -91,6 +92,18 @@ class AgentClient:
 
         pages = all_pages(ask, lambda answer: str(answer.checks[-1].check_id))
         return [check_from_proto(check) async for answer in pages for check in answer.checks]
+
+    async def list_refused(self, service_name: str = "") -> Sequence[RefusedEntry]:
+        """What the catalog refuses of this node. ``service_name``: only what concerns the instances of this service."""
+        request = agent_pb2.ListRefusedEntriesRequest(service_name=service_name, paged=True)
+        found: list[agent_pb2.RefusedEntry] = []
+        while True:
+            answer = await answer_of(self._stub.ListRefusedEntries(request, timeout=HOLD_S))
+            found += answer.entries
+            if not answer.next:
+                break
+            request.after = answer.next
+        return [RefusedEntry(each.service_id, each.service_name, each.check_id, each.source, each.reason, each.advice) for each in found]
 
     async def register_service(
         self, service: Service, checks: Sequence[LocalCheck] = (), *, replace_existing_checks: bool = False, token: str = ""

@@ -282,6 +282,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "RegisterCheck": _on_node(Token("node:write or service:write"), "PUT /v1/agent/check/register"),
         "DeregisterCheck": _on_node(Token("node:write or service:write"), "PUT /v1/agent/check/deregister/*"),
         "ListLocalChecks": _on_node(Token("node:read or service:read"), "GET /v1/agent/checks"),
+        "ListRefusedEntries": _on_node(Token("node:read or service:read"), "GET /v1/agent/refused"),
         "UpdateTtl": _on_node(Token("node:write or service:write"), _TTL),
         "SetMaintenance": _on_node(Token("node:write or service:write"), BY_REQUEST),
         "Join": _on_node(Token("agent:write"), "PUT /v1/agent/join/*"),

@@ -58,7 +58,7 @@ FILTERED: Final = frozenset({
     "ConsoleService/ListInstances", "ConsoleService/ListChanges", "ConsoleService/GetServiceHistory", "ConsoleService/GetNodeImpact",
     "ConsoleService/ListLocks", "ConsoleService/Find", "AgentService/ListLocalServices", "AgentService/ListLocalChecks",
     "EventService/WatchEvents", "DnsService/Explain", "GossipService/ListMembers", "GossipService/ListCoordinates",
-    "AggregatedDiscoveryService/StreamAggregatedResources",
+    "AggregatedDiscoveryService/StreamAggregatedResources", "GET /v1/agent/refused", "AgentService/ListRefusedEntries",
 })  # fmt: skip
 """These may be answered, without what the caller may not see."""
 

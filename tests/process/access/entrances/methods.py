@@ -174,7 +174,7 @@ def _repeated() -> Iterator[Sample]:
 
 
 def _of_the_node() -> Iterator[Sample]:
-    for name in ("GetSelf", "GetHost", "ListLocalServices", "ListLocalChecks", "Reload"):
+    for name in ("GetSelf", "GetHost", "ListLocalServices", "ListLocalChecks", "ListRefusedEntries", "Reload"):
         yield sample(f"AgentService/{name}")
     yield sample("AgentService/RegisterService", {"service": {"name": "new"}})
     yield sample("AgentService/DeregisterService", {"service_id": "larch"})

@@ -45,6 +45,7 @@ DELETE /v1/operator/kv-history/spare/
 GET /v1/query/laurel/execute?cached
 GET /v1/agent/version
 GET /v1/agent/processes
+GET /v1/agent/refused
 GET /v1/connect/ca/roots
 GET /v1/agent/connect/ca/roots?pem=true
 GET /v1/agent/metrics?format=prometheus

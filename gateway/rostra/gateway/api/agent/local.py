@@ -56,6 +56,17 @@ class HealthRecord(msgspec.Struct, rename="pascal"):
     checks: list[AgentHealthCheckRecord] | None
 
 
+class RefusedRecord(msgspec.Struct, rename="pascal", kw_only=True):
+    """An item of ``/v1/agent/refused``: a check, a service, or without both IDs the node."""
+
+    service_id: str = msgspec.field(name="ServiceID")
+    service_name: str
+    check_id: str = msgspec.field(name="CheckID")
+    source: str
+    reason: str
+    advice: str
+
+
 class LocalEndpoints(Subject):
     """Its blocking queries count towards the limit of all blocking queries."""
 
@@ -80,6 +91,8 @@ class LocalEndpoints(Subject):
                   (WRITE_SERVICE,), ("enable", "reason"), needs_one_of=("enable",), refusals=UNKNOWN_NAME),
             route("GET", "/v1/agent/checks", "Lists this node's checks.", self.checks,
                   (Right(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("filter",)),
+            route("GET", "/v1/agent/refused", "Lists what this node could not register, and why.", self.refused,
+                  (Right(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("service",)),
             check("PUT", "/v1/agent/check/register", "Registers a check of this node.", self.register_check, body=AgentCheckBody),
             check("PUT", "/v1/agent/check/deregister/{check}", "Removes a check of this node.", self.deregister_check),
             heartbeat("PUT", "/v1/agent/check/pass/{check}", "Sets a TTL check to passing.", self.check_pass, parameters=("note",)),
@@ -101,6 +114,10 @@ class LocalEndpoints(Subject):
         checks = await self._backends.agent.list_checks()
         shown = (agent_check_record(check) for check in checks if wanted is None or wanted(check))
         return await self._by_id(request, ((record.check_id, record) for record in shown))
+
+    async def refused(self, request: Request) -> Answer:
+        entries = await self._backends.agent.list_refused(request.parameters.get("service"))
+        return self._json(request, [RefusedRecord(**msgspec.structs.asdict(entry)) for entry in entries])
 
     async def _by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]]) -> Answer:
         """A JSON object of records by ID, which come in that order. It is made in slices, because an agent may have thousands."""

@@ -1,0 +1,36 @@
+"""What the asked agent could not register, for ``rostra explain``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from rostra.cli.http_api import NOT_FOUND, Api, Refused
+from rostra.cli.output import complain
+
+MOST_SHOWN: Final = 10
+
+
+def refused_entries(api: Api, service: str) -> Sequence[Mapping[str, str]]:
+    """The refused entries that concern the service. An agent before version 0.5 tells none."""
+    try:
+        return list(api.get("/v1/agent/refused", "asking for refused entries", list, {"service": service}))
+    except Refused as error:
+        if error.code != NOT_FOUND:
+            complain(f"It is unknown whether the agent has instances that it could not register: it answered {error.code}.")
+        return []
+
+
+def refusals_text(entries: Sequence[Mapping[str, str]]) -> str:
+    """A line for each entry, then each advice once."""
+    lines = [f"This agent could not register {_name(entry)}: {entry['Reason']}" for entry in entries[:MOST_SHOWN]]
+    if len(entries) > MOST_SHOWN:
+        lines.append(f"-format=json lists {len(entries) - MOST_SHOWN} more.")
+    lines += dict.fromkeys(entry["Advice"] for entry in entries if entry["Advice"])
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _name(entry: Mapping[str, str]) -> str:
+    owner = f'instance "{entry["ServiceID"]}"' if entry["ServiceID"] else "its node"
+    name = f'check "{entry["CheckID"]}" of {owner}' if entry["CheckID"] else owner
+    return f"{name}, from {entry['Source']}" if entry["Source"] else name
