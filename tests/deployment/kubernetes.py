@@ -24,11 +24,13 @@ from typing import Any, Final
 from rostra.agent.tls.authority import make_authority, make_certificate
 from tests.support.waiting import eventually
 
+from ..interop.containers.docker import UNPACKED
+
 BINARIES: Final = Path(os.environ.get("ROSTRA_KUBERNETES", "/opt/rostra-kubernetes"), "bin")
 PLUGINS: Final = Path("/usr/lib/cni")
 PROGRAMS: Final = (
     *(BINARIES / name for name in ("kube-apiserver", "kubelet", "kubectl", "helm", "coredns")), PLUGINS / "bridge",
-    "etcd", "containerd", "runc", "iptables", "conntrack", "busybox", "catatonit", "nsenter", "dig", "curl",
+    UNPACKED / "usr/bin/containerd", "etcd", "runc", "iptables", "conntrack", "busybox", "catatonit", "nsenter", "dig", "curl",
 )  # fmt: skip
 NODES: Final = (1, 2, 3)
 OUTSIDE: Final = 4
@@ -77,7 +79,7 @@ class Kubernetes:
     def __init__(self, folder: Path, runtime: Path) -> None:
         self.control = Machine("control", BRIDGE, folder)
         self._kubeconfig = folder / "kubeconfig"
-        search_path = f"{Path(sys.executable).parent}:{BINARIES}:{os.environ['PATH']}"
+        search_path = f"{Path(sys.executable).parent}:{BINARIES}:{UNPACKED}/usr/bin:{os.environ['PATH']}"
         os.environ.update(KUBECONFIG=str(self._kubeconfig), HOME=str(folder), PATH=search_path)
         self.control.run("sh", "-ec", f"ip link add machines type bridge; ip address add {BRIDGE}/24 dev machines; ip link set machines up")
         self._start_control_plane()
