@@ -20,6 +20,7 @@ services:
     group_add: ["${ENGINE_GROUP:?the number of the group that may use the socket of the engine}"]
     environment:
       DOCKER_HOST: unix:///run/engine.sock
+      ROSTRA_LEAVE_ON_TERMINATE: "false" # a restart keeps the node's services and locks
       ROSTRA_BIND_ADDR: ${ROSTRA_BIND_ADDR:?the address at which other machines reach this one}
       ROSTRA_INVITE: ${ROSTRA_INVITE:?the output of rostra invite}
       ROSTRA_CONTAINERS_TOKEN: ${ROSTRA_CONTAINERS_TOKEN:?the secret of a token that may register services}

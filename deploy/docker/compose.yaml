@@ -84,6 +84,8 @@ services:
   client:
     <<: *agent
     hostname: client
+    environment:
+      ROSTRA_LEAVE_ON_TERMINATE: "false" # a restart keeps the node's services and locks
     command:
       - agent
       - -invite-file=/secrets/clients/invite

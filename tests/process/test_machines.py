@@ -66,7 +66,7 @@ def starting(tmp_path: Path) -> Iterator[Deployment]:
     agent.program = this_rostra()
     process = agent.start_one("agent")
     try:
-        eventually(lambda: caught(process, signal.SIGUSR2), 20.0, "the signals are held")
+        eventually(lambda: caught(process, signal.SIGUSR1), 20.0, "the signals are held")
         assert "uvloop" not in Path(f"/proc/{process.pid}/maps").read_text()
         yield agent
     finally:
@@ -74,22 +74,21 @@ def starting(tmp_path: Path) -> Iterator[Deployment]:
 
 
 def test_a_reload_that_comes_while_it_starts_is_made_when_it_has_started(starting: Deployment) -> None:
-    for number in (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
+    for number in (signal.SIGHUP, signal.SIGUSR1):
         starting.only.send(number)
     starting.only.wait_for_line("configuration reloaded", 30.0)
     starting.assert_alive()
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGUSR2])
 def test_an_agent_that_is_stopped_while_it_starts_ends_in_good_order(starting: Deployment, number: signal.Signals) -> None:
     starting.only.send(number)
     assert starting.only.wait() == 0
     assert starting.only.errors == []
 
 
-def test_sigusr1_writes_the_metrics_and_sigusr2_does_nothing(start_dev: Start) -> None:
+def test_sigusr1_writes_the_metrics(start_dev: Start) -> None:
     agent = start_dev("-log-level=error")
-    agent.only.send(signal.SIGUSR2)
     agent.only.send(signal.SIGUSR1)
     agent.only.wait_for_line(r"metric: metric=consul\.raft\.applied_index value=\d+")
     agent.assert_alive()

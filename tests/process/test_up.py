@@ -43,7 +43,8 @@ def wait_until_served(starter: Running) -> None:
         starter.wait_for_line(rf"^{role} +\| .*catalog found", START_S)
 
 
-def test_logs_are_labelled_a_death_is_shown_and_ctrl_c_stops_the_others_in_order(up: Up, tmp_path: Path) -> None:
+@pytest.mark.parametrize("number", [signal.SIGINT, pytest.param(signal.SIGUSR2, marks=pytest.mark.long)], ids=["Ctrl-C", "SIGUSR2"])
+def test_logs_are_labelled_a_death_is_shown_and_a_signal_stops_the_others_in_order(up: Up, tmp_path: Path, number: signal.Signals) -> None:
     starter, processes = up(Ports.free())
     wait_until_served(starter)
     assert list((tmp_path / "tmp").glob("rostra-*/catalog.sock"))
@@ -51,7 +52,7 @@ def test_logs_are_labelled_a_death_is_shown_and_ctrl_c_stops_the_others_in_order
     starter.wait_for_line(r"^up +\| dns was killed by signal 9; the others continue")
     starter.send(signal.SIGHUP)
     starter.wait_for_line(r"^catalog +\| .*configuration reloaded")
-    starter.send(signal.SIGINT)
+    starter.send(number)
     assert starter.wait(START_S) == 0, starter.output
     stopped = [line.split()[0] for line in starter.lines if line.endswith("agent: stopped")]
     assert stopped == ["gateway", "local", "catalog", "consensus", "gossip"]

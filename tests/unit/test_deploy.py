@@ -98,6 +98,14 @@ def test_no_unit_waits_without_end_or_gives_up() -> None:
         assert "\nStartLimitIntervalSec=0\n" in unit.read_text()
 
 
+def test_no_client_leaves_at_a_restart() -> None:
+    unit = _service(DEPLOY / "systemd" / "rostra.service")
+    assert (unit["restartkillsignal"], unit.get("killsignal")) == ("SIGUSR2", None)
+    for file, name in ((DEPLOY / "docker" / "compose.yaml", "client"), (MACHINE, "agent")):
+        fixed = {key: text for key, text in documents(file)[0]["services"][name]["environment"].items() if "$" not in text}
+        assert not load(["-data-dir=/data", "-bind=10.0.0.7"], fixed).settings.join.leave_on_terminate, file
+
+
 def test_port_53_is_allowed_where_the_capability_counts() -> None:
     """``PrivateUsers=yes`` would make the capability one of another user namespace."""
     drop_in = _service(DEPLOY / "systemd" / "port-53.conf")

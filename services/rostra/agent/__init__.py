@@ -3,7 +3,7 @@
 ``main``         reads the configuration, runs the process, returns the exit code; with ``banner``, the text at start
 ``config``       the settings of the process; a role gets settings of its own
 ``tls``          certificates for channels and listeners
-``signals``      handlers of SIGINT, SIGTERM, SIGHUP and SIGUSR1
+``signals``      handlers of SIGINT, SIGTERM, SIGHUP, SIGUSR1 and SIGUSR2
 ``file_watch``   reloads when a file changes
 ``syslog``       sends the log to syslog
 ``folder``       the data folder: locks and the node ID

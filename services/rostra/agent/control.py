@@ -133,6 +133,11 @@ class Control:
             await self.authorize(GossipOperation.FORCE_LEAVE, name)
         await self._gossip.force_leave(name, prune, "wan" if wan else "lan")
 
+    @property
+    def is_leaving(self) -> bool:
+        """Whether this process or another one has begun to take the node out of the cluster."""
+        return self._leaving is not None or self.node.own.is_leaving
+
     async def leave(self, *, is_for_all: bool = True) -> None:
         """Leaves the cluster; further calls wait for the first. The process stops shortly after the callers have their answer. With
         ``is_for_all``, the node's other processes stop too; a signal stops only its own process."""

@@ -281,9 +281,12 @@ class _Agent:
             is_for_good = await is_scaled_away(kubernetes.kubeconfig, kubernetes.stateful_set, control.identity.name)
             await (leave() if is_for_good else stop())
 
+        def reload() -> None:
+            self._tasks.add(asyncio.ensure_future(self._reload_and_log()))
+
         interrupt = leave if is_agent and not join.skip_leave_on_interrupt else stop
         terminate = leave if is_agent and join.leave_on_terminate else stop_pod if kubernetes.stateful_set else stop
-        on_signals(interrupt, terminate, lambda: self._tasks.add(asyncio.ensure_future(self._reload_and_log())), log_metrics, self._tasks)
+        on_signals(interrupt, terminate, stop, reload, log_metrics, self._tasks)
 
     def _stamps(self) -> Stamps:
         return stamps_of([*source_files(self._argv, dict(os.environ)), *certificate_files(self._loaded.settings)])

@@ -21,24 +21,25 @@ _early_hangups: list[int] = []
 
 
 def hold_signals() -> None:
-    """Sets the handlers until ``on_signals``. SIGINT and SIGTERM end the process with code 0, because it has not done anything yet.
-    SIGHUP is remembered for ``on_signals``. SIGUSR1 and SIGUSR2 do nothing."""
-    for number in (signal.SIGINT, signal.SIGTERM):
+    """Sets the handlers until ``on_signals``. SIGINT, SIGTERM and SIGUSR2 end the process with code 0, because it has not done anything
+    yet. SIGHUP is remembered for ``on_signals``. SIGUSR1 does nothing."""
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR2):
         signal.signal(number, lambda *_: os._exit(0))
     signal.signal(signal.SIGHUP, lambda number, _: _early_hangups.append(number))
-    for number in (signal.SIGUSR1, signal.SIGUSR2):
-        signal.signal(number, _do_nothing)
+    signal.signal(signal.SIGUSR1, _do_nothing)
 
 
 def on_signals(
     interrupt: Callable[[], Awaitable[None]],
     terminate: Callable[[], Awaitable[None]],
+    restart: Callable[[], Awaitable[None]],
     hangup: Callable[[], None],
     report: Callable[[], None],
     owner: set[asyncio.Future[None]],
 ) -> None:
-    """Sets the handlers of a running agent. The first SIGINT or SIGTERM starts ``interrupt`` or ``terminate`` as a task in ``owner``; the
-    second one ends the process at once. SIGHUP calls ``hangup``; a SIGHUP that came earlier calls it now. SIGUSR1 calls ``report``."""
+    """Sets the handlers of a running agent. The first SIGINT, SIGTERM or SIGUSR2 starts ``interrupt``, ``terminate`` or ``restart`` as
+    a task in ``owner``; the second one ends the process at once. SIGHUP calls ``hangup``; a SIGHUP that came earlier calls it now.
+    SIGUSR1 calls ``report``."""
     import asyncio
     import logging
 
@@ -56,9 +57,9 @@ def on_signals(
 
     loop.add_signal_handler(signal.SIGINT, first, "interrupt", interrupt)
     loop.add_signal_handler(signal.SIGTERM, first, "terminated", terminate)
+    loop.add_signal_handler(signal.SIGUSR2, first, "restart", restart)
     loop.add_signal_handler(signal.SIGHUP, hangup)
     loop.add_signal_handler(signal.SIGUSR1, report)
-    signal.signal(signal.SIGUSR2, _do_nothing)
     if _early_hangups:
         _early_hangups.clear()
         hangup()
@@ -69,7 +70,7 @@ def ignore_signals() -> None:
     import asyncio
 
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1):
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2):
         loop.remove_signal_handler(number)
         signal.signal(number, signal.SIG_IGN)
 

@@ -75,8 +75,8 @@ class LocalState:
         self._awaited_sources: frozenset[str] = frozenset()
         self._early_checks: dict[str, Registered] = {}
         """Stored checks, such as maintenance, whose service an awaited source may still define, by key."""
-        self._early_heartbeats: dict[str, tuple[HealthStatus, str, float]] = {}
-        """Status, output and end of stored heartbeats whose check an awaited source may still define, by ID."""
+        self._early_statuses: dict[str, tuple[HealthStatus, str, float]] = {}
+        """Status, output and end of stored heartbeats and results whose check an awaited source may still define, by ID."""
         self._output_max_size = output_max_size
         self._changes: set[str] = set()
         self._tokens: dict[str, str] = {}
@@ -96,7 +96,7 @@ class LocalState:
         other._origins = dict(self._origins)
         other._keys_of = dict(self._keys_of)
         other._early_checks = dict(self._early_checks)
-        other._early_heartbeats = dict(self._early_heartbeats)
+        other._early_statuses = dict(self._early_statuses)
         other._changes = set()
         other._tokens = dict(self._tokens)
         other._first_outputs = dict(self._first_outputs)
@@ -320,15 +320,15 @@ class LocalState:
         self._awaited_sources -= {source}
         if not self._awaited_sources:
             self._changes.update(self._early_checks)
-            self._early_checks, self._early_heartbeats = {}, {}
+            self._early_checks, self._early_statuses = {}, {}
 
     def restore(
         self, services: Iterable[Service], checks: Iterable[Check], now: float, tokens: Mapping[str, str] = NO_TOKENS
     ) -> list[BadRequest]:
-        """Restores the registrations from before a restart, except those that a file defines. Checks are critical until their first run.
-        One success is then enough, whatever the threshold, so that a restart makes no service unavailable for longer than one interval.
-        ``tokens`` has the secrets by key. Returns an error for each registration that an earlier version accepted and this version
-        refuses."""
+        """Restores the registrations from before a restart, except those that a file defines. Without ``restore_status``, checks are
+        critical until their first run. One success is then enough, whatever the threshold, so that a crash makes no service unavailable
+        for longer than one interval. ``tokens`` has the secrets by key. Returns an error for each registration that an earlier version
+        accepted and this version refuses."""
         refused = []
         for service in services:
             if service.id not in self._defined_services and service.id not in self._own:
@@ -369,15 +369,19 @@ class LocalState:
         self._set(check_id, status, output, now)
         self._follow_aliases(now)
 
-    def restore_ttl(self, check_id: str, status: HealthStatus, output: str, left_s: float, now: float) -> None:
-        """Restores the last heartbeat from before a restart. It expires in ``left_s`` seconds, or after the check's TTL if that is less."""
+    def restore_status(self, check_id: str, status: HealthStatus, output: str, left_s: float, now: float) -> None:
+        """Restores the status from before a restart. A heartbeat expires in ``left_s`` seconds, or after the check's TTL if that is
+        less. The status of another check holds until its results reach a threshold."""
         record = self._checks.get(check_id)
         if record is None and self._awaited_sources:
-            self._early_heartbeats[check_id] = status, output, now + left_s
-        elif record is not None and record.check.definition.ttl_s:
-            self._live_until(check_id, now + min(left_s, record.check.definition.ttl_s))
+            self._early_statuses[check_id] = status, output, now + left_s
+        elif record is not None and record.check.type not in (MAINTENANCE, STATED):
+            if ttl_s := record.check.definition.ttl_s:
+                self._live_until(check_id, now + min(left_s, ttl_s))
+            else:
+                self._checks[check_id] = replace(record, successes=0)
             self._set(check_id, status, output, now)
-            self._first_outputs[check_id] = False  # the first one is that of the next heartbeat
+            self._first_outputs[check_id] = False  # the first one is that of the next heartbeat or run
             self._follow_aliases(now)
 
     def await_results(self) -> None:
@@ -522,15 +526,15 @@ class LocalState:
                     raise Conflict(f"{_named(key)} belongs to {other.name if other else 'a configuration file or a request'}")
 
     def _take_early(self, service_id: str, now: float) -> None:
-        """Gives a service of a source the checks and heartbeats that it had before the start."""
+        """Gives a service of a source the checks and statuses that it had before the start."""
         for key, early in list(self._early_checks.items()):
             if isinstance(early.entry, Check) and early.entry.service_id == service_id:
                 del self._early_checks[key]
                 if early.entry.check_id not in self._checks:
                     self._restore_check(early.entry, now, early.token)
         for check_id in self._of_service.get(service_id, ()):
-            if (heartbeat := self._early_heartbeats.pop(check_id, None)) is not None and heartbeat[2] > now:
-                self.restore_ttl(check_id, heartbeat[0], heartbeat[1], heartbeat[2] - now, now)
+            if (kept := self._early_statuses.pop(check_id, None)) is not None and kept[2] > now:
+                self.restore_status(check_id, kept[0], kept[1], kept[2] - now, now)
 
     def _restore_check(self, check: Check, now: float, token: str) -> None:
         self._hold(check, now, token)

@@ -20,6 +20,7 @@ from rostra.common.model.topics import SEPARATOR
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
 from rostra.errors import NotFound, RostraError
 from rostra.local.changes import Change, Changes
+from rostra.local.checks.kept_results import KeptResults
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import Definitions, LocalState
 from rostra.local.credentials import CredentialRules, OwnTokens
@@ -62,9 +63,11 @@ class LocalDriver:
         tls_for_checks: OwnTls | None = None,
         population: Callable[[], int] = lambda: 0,
         tag_file: TagFile | None = None,
+        results: KeptResults | None = None,
     ) -> None:
         self.state = state
         self._ttl_states = ttl_states
+        self._results = results or KeptResults(None)
         self._wall = wall
         self._changes = Changes(state, store, self._changed)
         self._push = Push(
@@ -127,8 +130,8 @@ class LocalDriver:
             tokens = {key: record.token for key, record in kept.items()}
             for error in state.restore([entry for entry in entries if isinstance(entry, Service)], wanted, now, tokens):
                 log.warning("registration is not restored", extra={"reason": error})
-            for check_id, status, output, left_s in self._ttl_states.load(self._wall()):
-                state.restore_ttl(check_id, status, output, left_s, now)
+            for check_id, status, output, left_s in (*self._ttl_states.load(self._wall()), *self._results.load(self._wall())):
+                state.restore_status(check_id, status, output, left_s, now)
 
         self._changes.open(take)
         self._push.load()
@@ -171,6 +174,7 @@ class LocalDriver:
         check, left_s = self.state.check(check_id), self.state.ttl_left(check_id, now)
         assert check is not None
         assert left_s is not None
+        self._results.forget(check_id)  # it may have been of another type
         self._ttl_states.keep(check_id, check.status, check.output, self._wall() + left_s)
         await self._push.wait_until_synced(self._changed())
         return left_s
@@ -184,8 +188,13 @@ class LocalDriver:
             group.create_task(self._keep_time(), name="local: TTLs")
             group.create_task(self._reap(), name="local: reaper")
 
-    def close(self) -> None:
-        """Closes the files. Call it after ``run`` has ended, or if ``run`` was never called."""
+    def close(self, *, has_left: bool = False) -> None:
+        """Closes the files. Call it after ``run`` has ended, or if ``run`` was never called. Stores the statuses of the checks for
+        the next start, unless the node ``has_left`` the cluster."""
+        if has_left:
+            self._results.clear()
+        else:
+            self._results.store(self.state.checks().values(), self._wall())
         self._changes.close()
 
     def _token_of_check(self, check_id: str) -> str:
@@ -194,10 +203,12 @@ class LocalDriver:
         return self._credentials.for_registration(own, is_defined=check is not None and self.state.is_defined(check)).secrets[0]
 
     def _observed(self, check_id: str, outcome: Outcome) -> None:
+        self._results.observed(check_id)
         self.state.observe(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
         self._changed()
 
     def _followed(self, check_id: str, outcome: Outcome) -> None:
+        self._results.observed(check_id)
         self.state.follow(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
         self._changed()
 
@@ -215,6 +226,7 @@ class LocalDriver:
                 self._runs.follow(name, check, output_max_size, is_of_source=self.state.is_of_source(key))
                 if check is None:
                     self._ttl_states.forget(name)
+                    self._results.forget(name)
             if kind == "service":
                 self._warn_of_hidden_service(name)
                 for future in self._waiting.pop(name, ()):

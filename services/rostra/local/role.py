@@ -16,6 +16,7 @@ from rostra.common.model.catalog import Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.errors import BadRequest, RostraError
+from rostra.local.checks.kept_results import KeptResults, boot_id
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE, Definitions, LocalState
 from rostra.local.credentials import OwnTokens
 from rostra.local.definitions import definitions_from
@@ -72,15 +73,18 @@ class LocalRole:
         tokens: OwnTokens | None = None,
         callers: Callers | None = None,
         population: Callable[[], int] = lambda: 0,
+        has_left: Callable[[], bool] = lambda: False,
     ) -> None:
         """``tokens`` are those of the agent. ``callers`` knows what the token of a request permits. None: access control is off.
-        ``population`` returns the number of agents; 0: unknown."""
+        ``population`` returns the number of agents; 0: unknown. ``has_left`` returns whether the node has left the cluster."""
+        self._has_left = has_left
         self._settings = settings
         state = LocalState(node, own=own, output_max_size=settings.check_output_max_size, discard_output=settings.discard_check_output)
         self._driver = LocalDriver(
             state=state,
             store=LocalStore(settings.folder),
             ttl_states=TtlStates(settings.folder / "ttl" if settings.folder is not None else None),
+            results=KeptResults(settings.folder / "results" if settings.folder is not None else None, boot_id()),
             tag_file=TagFile(settings.folder),
             reader=reader,
             population=population,
@@ -136,7 +140,7 @@ class LocalRole:
 
     async def stop(self) -> None:
         """Waits for the write in progress and closes the files."""
-        self._driver.close()
+        self._driver.close(has_left=self._has_left())
 
     def rights_changed(self) -> None:
         """Sends what the catalog has refused again. Call it when tokens of the agent have changed. The role itself notices when the rights

@@ -27,20 +27,22 @@ SPARE_BYTES: Final = 64
 PAGE_BYTES: Final = 4096
 
 
-class TtlState(msgspec.Struct, frozen=True):
+class TtlState(msgspec.Struct, frozen=True, omit_defaults=True):
     """Content of a file. ``expires`` is wall-clock time, because the next process must understand it."""
 
     check_id: str
     status: str
     output: str
     expires: float
+    boot: str = ""
 
 
 class TtlStates:
-    """The files in ``folder``. If ``folder`` is None, nothing is stored."""
+    """The files in ``folder``. If ``folder`` is None, nothing is stored. A state that was stored with another ``boot`` has expired."""
 
-    def __init__(self, folder: Path | None) -> None:
+    def __init__(self, folder: Path | None, boot: str = "") -> None:
         self._folder = folder
+        self._boot = boot
         self._has_failed = False
         self._files: dict[str, tuple[str, int]] = {}
         """Path and size of each file that may be overwritten, by check ID."""
@@ -56,7 +58,7 @@ class TtlStates:
             except (OSError, ValueError, msgspec.DecodeError):
                 path.unlink(missing_ok=True)
                 continue
-            if state.expires <= now:
+            if state.expires <= now or state.boot != self._boot:
                 path.unlink(missing_ok=True)
             else:
                 found.append((state.check_id, status, state.output, state.expires - now))
@@ -66,14 +68,14 @@ class TtlStates:
         """Replaces the stored state. Logs the first of several consecutive failures."""
         if self._folder is None:
             return
-        data = msgspec.json.encode(TtlState(check_id, status.value, output, expires))
+        data = msgspec.json.encode(TtlState(check_id, status.value, output, expires, self._boot))
         try:
             if not self._overwrite(check_id, data):
                 self._replace(self._folder, check_id, data + b" " * SPARE_BYTES)
             self._has_failed = False
         except OSError as error:
             if not self._has_failed:
-                log.warning("states of TTL checks cannot be stored; they are lost at a restart", extra={"reason": error})
+                log.warning("states of checks cannot be stored; they are lost at a restart", extra={"reason": error})
             self._has_failed = True
 
     def _overwrite(self, check_id: str, data: bytes) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -49,6 +50,14 @@ class Machine:
         """The line with which the process has ended."""
         assert self.processes[-1].wait(SOON_S) == 1, self.output
         return (self.processes[-1].errors or self.processes[-1].lines)[-1]
+
+    def stop(self, number: signal.Signals) -> Machine:
+        """Sends the signal to all its processes, and waits until they have exited with 0."""
+        running = [process for process in self.processes if process.is_running]
+        for process in running:
+            process.send(number)
+        assert {process.wait(SOON_S) for process in running} == {0}, self.output
+        return self
 
     def kill(self) -> None:
         for process in self.processes:

@@ -225,7 +225,7 @@ def test_a_ttl_check_that_was_never_told_anything_expires_without_a_last_output(
 def test_what_a_ttl_check_was_told_before_a_restart_counts_for_what_is_left_of_its_time() -> None:
     local = state()
     local.register_check(ttl("mem", 10.0), 0.0)
-    local.restore_ttl("mem", PASSING, "well", 3.0, 0.0)
+    local.restore_status("mem", PASSING, "well", 3.0, 0.0)
     local.tick(2.9)
     assert statuses(local) == {"mem": "passing"}
     local.tick(3.0)

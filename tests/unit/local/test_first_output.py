@@ -71,7 +71,7 @@ def test_so_has_a_restart(check: Check, outputs: tuple[str, ...], expected: list
     before = registered(check)
     in_catalog(before, "old")
     pair = restarted(before)
-    pair.state.restore_ttl(CHECK, HealthStatus.CRITICAL, "old", 100.0, 0.0)
+    pair.state.restore_status(CHECK, HealthStatus.CRITICAL, "old", 100.0, 0.0)
     assert pair.compare() == []
     assert in_catalog(pair, *outputs) == expected
 

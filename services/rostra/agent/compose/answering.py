@@ -212,6 +212,7 @@ def _build_local(assembly: Assembly) -> None:
         tokens=assembly.tokens,
         callers=assembly.hub.callers,
         population=assembly.hub.population,
+        has_left=lambda: assembly.control.is_leaving,
     )
     if assembly.tokens is not None:
         assembly.tokens.listen(role.rights_changed)

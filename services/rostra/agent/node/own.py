@@ -87,6 +87,11 @@ class OwnProcess:
                 listed.about = listed.details = ""
         return process
 
+    @property
+    def is_leaving(self) -> bool:
+        """Whether this process was told that the node leaves."""
+        return self._stay_s is not None
+
     def gossip_has_ended(self) -> None:
         """Ends this process too if the node leaves."""
         if self._stay_s is not None:

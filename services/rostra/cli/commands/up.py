@@ -89,7 +89,7 @@ class _Starter:
     async def run(self) -> int:
         """Returns the exit code: 1 if a process has failed, or did not stop in time."""
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM):
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR2):
             loop.add_signal_handler(number, self._interrupt)
         loop.add_signal_handler(signal.SIGHUP, self._send_all, signal.SIGHUP)
         self._say(f"starting six processes on the data folder {self._folder}; rostra status shows how they are, Ctrl-C stops all")

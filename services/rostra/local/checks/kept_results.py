@@ -1,0 +1,64 @@
+"""Keeps the status of the checks that the agent runs over a restart, so that their instances stay in DNS and their sessions stay valid.
+
+The statuses are stored when the process stops, so a run costs no write. Only a status that this process has observed is stored: one that
+it has restored keeps its first expiry, however often the agent restarts. After a reboot none counts, because the services have stopped too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from rostra.common.model.catalog import Check, HealthStatus
+from rostra.local.ttl_states import TtlStates
+
+GRACE_S: Final = 60.0
+"""A status expires this long after the check's next run would have been due at the latest."""
+
+
+def boot_id() -> str:
+    """Returns the ID of this boot of the machine; empty if the system does not tell it."""
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    except OSError:
+        return ""
+
+
+class KeptResults:
+    """The files in ``folder``. If it is None, nothing is stored. ``now`` is wall-clock time."""
+
+    def __init__(self, folder: Path | None, boot: str = "") -> None:
+        self._files = TtlStates(folder, boot)
+        self._restored: set[str] = set()
+        """IDs of the checks that have a file."""
+        self._observed: set[str] = set()
+        """IDs of the checks that have had a result in this process."""
+
+    def load(self, now: float) -> list[tuple[str, HealthStatus, str, float]]:
+        """As ``TtlStates.load``."""
+        found = self._files.load(now)
+        self._restored = {check_id for check_id, *_ in found}
+        return found
+
+    def observed(self, check_id: str) -> None:
+        """Records that the check has a new result. Removes the stored one, which a crash would otherwise bring back."""
+        self.forget(check_id)
+        self._observed.add(check_id)
+
+    def forget(self, check_id: str) -> None:
+        self._observed.discard(check_id)
+        if check_id in self._restored:
+            with suppress(OSError):  # a read-only disk must not stop the checks; the next result tries again
+                self._files.forget(check_id)
+                self._restored.remove(check_id)
+
+    def store(self, checks: Iterable[Check], now: float) -> None:
+        for check in checks:
+            if check.check_id in self._observed and not check.definition.ttl_s:
+                self._files.keep(check.check_id, check.status, check.output, now + check.definition.interval_s + GRACE_S)
+
+    def clear(self) -> None:
+        for check_id in self._restored | self._observed:
+            self.forget(check_id)
