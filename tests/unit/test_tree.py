@@ -31,7 +31,7 @@ CORES = {
     "serving/key_reads serving/transaction_reads queries/results serving/access_reads "
     "serving/command_rights sessions/timers backup/retention",
     "dns": "core/[!s]* core/service_answers",  # the settings name the type of a TLS context
-    "local": "core event_buffer guard refusals spellings tags/overrides",
+    "local": "core event_buffer external/core external/rules external/share guard refusals spellings tags/overrides",
     "xds": "endpoints names resources session",
 }
 """The folders and files that are pure protocol, or maths, or values."""

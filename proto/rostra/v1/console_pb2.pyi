@@ -408,6 +408,7 @@ class InstanceHealth(_message.Message):
     WEIGHT_PASSING_FIELD_NUMBER: _builtins.int
     WEIGHT_WARNING_FIELD_NUMBER: _builtins.int
     CHECKS_FIELD_NUMBER: _builtins.int
+    NOT_PINGED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """Service ID."""
     service: _builtins.str
@@ -426,6 +427,8 @@ class InstanceHealth(_message.Message):
     """DNS weight while passing."""
     weight_warning: _builtins.int
     """DNS weight with a warning."""
+    not_pinged: _builtins.bool
+    """Whether its node asks for pings with the metadata "external-probe". rostra sends none."""
     @_builtins.property
     def tags(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Tags."""
@@ -453,10 +456,11 @@ class InstanceHealth(_message.Message):
         weight_passing: _builtins.int = ...,
         weight_warning: _builtins.int = ...,
         checks: _abc.Iterable[Global___CheckHealth] | None = ...,
+        not_pinged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "checks", b"checks", "id", b"id", "meta", b"meta", "node", b"node", "port", b"port", "service", b"service", "since_ms", b"since_ms", "state", b"state", "tags", b"tags", "weight_passing", b"weight_passing", "weight_warning", b"weight_warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "checks", b"checks", "id", b"id", "meta", b"meta", "node", b"node", "not_pinged", b"not_pinged", "port", b"port", "service", b"service", "since_ms", b"since_ms", "state", b"state", "tags", b"tags", "weight_passing", b"weight_passing", "weight_warning", b"weight_warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -479,6 +483,8 @@ class CheckHealth(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     OF_NODE_FIELD_NUMBER: _builtins.int
     NOT_RUN_FIELD_NUMBER: _builtins.int
+    RUNNER_FIELD_NUMBER: _builtins.int
+    NOT_RUN_REASON_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """Check ID."""
     name: _builtins.str
@@ -501,6 +507,10 @@ class CheckHealth(_message.Message):
     """Whether the check belongs to the node."""
     not_run: _builtins.bool
     """Whether the check says what to check, but no agent runs it: it was written to the catalog, and keeps its state until the next write."""
+    runner: _builtins.str
+    """For a check of an external node: the node of the agent that it belongs to. Empty: none, or the caller may not read that runner."""
+    not_run_reason: _builtins.str
+    """With not_run: the reason, for people. Empty from a server before version 0.5."""
     def __init__(
         self,
         *,
@@ -515,10 +525,12 @@ class CheckHealth(_message.Message):
         notes: _builtins.str = ...,
         of_node: _builtins.bool = ...,
         not_run: _builtins.bool = ...,
+        runner: _builtins.str = ...,
+        not_run_reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "not_run", b"not_run", "notes", b"notes", "of_node", b"of_node", "output", b"output", "output_truncated", b"output_truncated", "since_ms", b"since_ms", "state", b"state", "target", b"target", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "not_run", b"not_run", "not_run_reason", b"not_run_reason", "notes", b"notes", "of_node", b"of_node", "output", b"output", "output_truncated", b"output_truncated", "runner", b"runner", "since_ms", b"since_ms", "state", b"state", "target", b"target", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1004,6 +1016,9 @@ class ListInstancesResponse(_message.Message):
     ROWS_FIELD_NUMBER: _builtins.int
     TAGS_FIELD_NUMBER: _builtins.int
     NODE_CHECKS_FIELD_NUMBER: _builtins.int
+    OF_PROGRAM_FIELD_NUMBER: _builtins.int
+    of_program: _builtins.bool
+    """If the request names a node: whether the session of a program owns it."""
     @_builtins.property
     def summary(self) -> Global___ListSummary:
         """The list as a whole."""
@@ -1027,10 +1042,11 @@ class ListInstancesResponse(_message.Message):
         rows: _abc.Iterable[Global___InstanceHealth] | None = ...,
         tags: _abc.Iterable[Global___TagCount] | None = ...,
         node_checks: _abc.Iterable[Global___CheckHealth] | None = ...,
+        of_program: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["summary", b"summary"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_checks", b"node_checks", "rows", b"rows", "summary", b"summary", "tags", b"tags"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_checks", b"node_checks", "of_program", b"of_program", "rows", b"rows", "summary", b"summary", "tags", b"tags"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

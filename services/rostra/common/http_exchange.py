@@ -39,6 +39,10 @@ class ExchangeError(Exception):
     """There was no valid response. The text is the reason."""
 
 
+class NotHttp(ExchangeError):
+    """The answer is not HTTP. The text quotes its beginning."""
+
+
 class Tail:
     """Keeps the last ``limit`` bytes that were written, and counts all. Consul too keeps the end of an output, not its beginning."""
 
@@ -181,7 +185,7 @@ def _strict_head(headers: dict[str, str]) -> bytes:
 
 def _malformed(received: bytes) -> ExchangeError:
     line = received.partition(b"\n")[0].rstrip()[:SHOWN]
-    return ExchangeError(f'malformed HTTP response "{line.decode("latin-1").encode("unicode_escape").decode()}"')
+    return NotHttp(f'malformed HTTP response "{line.decode("latin-1").encode("unicode_escape").decode()}"')
 
 
 class _Collector:

@@ -4,6 +4,7 @@
 ``servicer``       AgentService: converts between proto and domain types
 ``definitions``    services and checks from configuration files
 ``sources``        services from elsewhere, such as containers
+``external``       checks of nodes without an agent
 ``guard``          what a request may do with this node, by the rights of its token
 ``driver``         asyncio shell: passes changes, check results and time to the core, and the core's changes to ``push`` and ``runs``
 ``changes``        makes changes of registrations durable before they take effect

@@ -20,6 +20,7 @@ from rostra.common.model.topics import SEPARATOR
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
 from rostra.errors import NotFound, RostraError
 from rostra.local.changes import Change, Changes
+from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.kept_results import KeptResults
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import Definitions, LocalState
@@ -81,7 +82,7 @@ class LocalDriver:
             observed=self._observed,
             followed=self._followed,
             token_of=self._token_of_check,
-            tls=tls_for_checks,
+            dialer=Dialer(tls_for_checks),
         )
         self._timed = asyncio.Event()
         self._seen: dict[str, HealthStatus] = {}

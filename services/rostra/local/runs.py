@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import random
 from collections.abc import Callable
 from functools import partial
@@ -12,7 +13,6 @@ from typing import Final
 from msgspec import Struct
 from prometheus_client import Counter, Gauge
 
-from rostra.common.client_tls import OwnTls
 from rostra.common.model.catalog import Check, CheckDefinition
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
@@ -20,7 +20,7 @@ from rostra.common.rpc.caller import acting_for
 from rostra.errors import RostraError
 from rostra.local.checks import kinds
 from rostra.local.checks.alias import remote_alias_outcome
-from rostra.local.checks.dialing import Dialer
+from rostra.local.checks.dialing import Dialer, NotPermitted
 from rostra.local.checks.http import HttpCheck
 from rostra.local.checks.outcome import Outcome, Runner, critical
 from rostra.local.schedule import Schedule
@@ -61,16 +61,20 @@ class CheckRuns:
         observed: Observe,
         followed: Observe,
         token_of: Callable[[str], str] = lambda check_id: "",
-        tls: OwnTls | None = None,
+        refused: Callable[[str, str], None] = lambda check_id, reason: None,
+        dialer: Dialer | None = None,
+        first_within_s: float = math.inf,
     ) -> None:
-        """``token_of`` returns the secret of the token with which the target of an alias is read."""
+        """``token_of`` returns the secret of the token with which the target of an alias is read. ``refused`` is called instead of
+        ``observed`` if the ``dialer`` does not permit an address. ``first_within_s`` is the longest wait for a first run."""
         self._node = node
         self._token_of = token_of
         self._reader = reader
         self._observed = observed
         self._followed = followed
-        self._schedule = Schedule(rng)
-        self._dialer = Dialer(tls)
+        self._refused = refused
+        self._schedule = Schedule(rng, first_within_s)
+        self._dialer = dialer or Dialer()
         self._checks: dict[str, _ActiveCheck] = {}
         self._group: asyncio.TaskGroup | None = None
         self._changed = asyncio.Event()
@@ -132,9 +136,12 @@ class CheckRuns:
 
     async def _run_one(self, check_id: str, entry: _ActiveCheck) -> None:
         assert entry.runner is not None
+        outcome: Outcome | NotPermitted
         with _RUNNING.track_inprogress():
             try:
                 outcome = await entry.runner.run()
+            except NotPermitted as refusal:
+                outcome = refusal
             except Exception as error:  # a bug in one kind of check must not stop the agent
                 log.exception("check failed to run", extra={"check": check_id})
                 outcome = critical(f"{type(error).__name__}: {error}")
@@ -143,6 +150,9 @@ class CheckRuns:
         entry.task = None
         self._schedule.ended(check_id, asyncio.get_running_loop().time())
         self._changed.set()
+        if isinstance(outcome, NotPermitted):
+            self._refused(check_id, str(outcome))
+            return
         _RUNS.labels(entry.type, outcome.status.value).inc()
         self._observed(check_id, outcome)
 

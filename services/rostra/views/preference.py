@@ -6,10 +6,10 @@ server gets its share of the fleet, and nobody else moves.
 
 from __future__ import annotations
 
-import hashlib
 import random
 from collections.abc import Sequence
 
+from rostra.common.model.rendezvous import rank
 from rostra.views.limits import HubLimits
 
 
@@ -19,7 +19,7 @@ class Preference:
         self._preferred, self._losses, self._due = "", 0, 0.0
 
     def rank(self, address: str) -> bytes:
-        return hashlib.blake2s(address.encode(), key=self._key).digest()
+        return rank(self._key, address)
 
     def wanted(self, now: float, addresses: Sequence[str], leader: str, population: int) -> str:
         """Returns the server that the hub should have by now; empty: any."""

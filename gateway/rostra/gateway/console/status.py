@@ -12,8 +12,11 @@ import msgspec
 
 from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.access.levels import Level, Resource
+from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import Member
 from rostra.common.model.processes import NodeProcess
+from rostra.common.model.runners import RUNNERS
 from rostra.common.model.servers import is_server
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import LAN
@@ -27,6 +30,7 @@ from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
+from rostra.gateway.console.runners import of_runners
 from rostra.gateway.console.situation import ANSWER_S, Situation, visible
 from rostra.gateway.console.troubles import Sight, of_refusal, of_troubles
 from rostra.gateway.console.verdicts import OwnToken, Verdict
@@ -62,8 +66,11 @@ class Status(Subject):
                 "backups": self._of_backups(request, members),
             }
             encrypted = tasks.create_task(self._is_gossip_encrypted(hidden))
+            runners = tasks.create_task(self._of_runners(request))
             judged = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
         found = {subject: task.result() for subject, task in judged.items()}
+        if (external := runners.result()) is not None:
+            found["external"] = external
         for subject, verdict in self._of_troubles(request, processes, members.result(), hidden).items():
             found[subject] = verdicts.merged(found[subject], verdict) if subject in found else verdict
         if "agent" in hidden and (refusal := of_refusal(self._backends.processes())) is not None:
@@ -95,6 +102,16 @@ class Status(Subject):
     async def _of_servers(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
         cluster = await self._situation.cluster_of(request, await members)
         return verdicts.of_servers(cluster, self._backends.unreached(), is_secure=self._settings.is_secure_cluster)
+
+    async def _of_runners(self, request: Request) -> Verdict | None:
+        """None without runners, and if no server answers: most clusters have none, and another verdict names the outage."""
+        if request.rights is UNCHECKED or not self._backends.reader.contact.known_leader:
+            return None
+        try:
+            (view,) = (await self._backends.reader.read(request.rights.see((RUNNERS,)), Consistency.STALE, timeout_s=ANSWER_S)).views
+        except RostraError:
+            return None
+        return of_runners([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
 
     async def _of_services(self, processes: Sequence[NodeProcess], hidden: Sequence[str]) -> Verdict:
         return verdicts.forbidden(AGENT_READ) if "agent" in hidden else verdicts.of_services(processes)

@@ -54,6 +54,7 @@ from rostra.views.upstreams import Upstreams
 if TYPE_CHECKING:
     from rostra.dns.explainer import DatacenterReaders
     from rostra.gateway.role import GatewayRole
+    from rostra.local.external.driver import ExternalDriver
     from rostra.local.sources.feed import Source
     from rostra.xds.assignments import Assignments
 
@@ -171,6 +172,26 @@ def _sources(assembly: Assembly, reader: Reader) -> Sequence[Source]:
     return sources
 
 
+def _external_checks(assembly: Assembly, reader: Reader) -> ExternalDriver:
+    from rostra.common.role_clients.console import ConsoleClient
+    from rostra.local.credentials import CredentialRules
+    from rostra.local.external.core import ExternalState
+    from rostra.local.external.driver import ExternalDriver, RunnerSettings
+
+    assert assembly.hub is not None
+    assert assembly.servers is not None
+    block, discovery, credentials = assembly.settings.external_checks, assembly.settings.discovery, CredentialRules(assembly.tokens)
+    settings = RunnerSettings(
+        node=assembly.identity.name,
+        group=block.group,
+        allow=block.allow,
+        token=lambda: credentials.for_registration(block.token, is_defined=True).secrets[0],
+    )
+    state = ExternalState(discovery.check_update_interval_s, discovery.check_output_max_size)
+    state.discard_output = discovery.discard_check_output
+    return ExternalDriver(settings, state, reader, assembly.hub, ConsoleClient(assembly.servers), assembly.rng)
+
+
 def _build_local(assembly: Assembly) -> None:
     from rostra.local.role import LocalRole, LocalSettings
 
@@ -187,6 +208,9 @@ def _build_local(assembly: Assembly) -> None:
     )
     own = assembly.wiring.certificates.internal_rpc or assembly.wiring.certificates.https
     reader = LimitedReader(assembly.hub, assembly.hub.callers, TOKEN.get) if settings.acl.enabled else assembly.hub
+    external = None
+    if settings.external_checks.enabled:  # its token counts even if this agent has no acl block
+        external = _external_checks(assembly, LimitedReader(assembly.hub, assembly.hub.callers, TOKEN.get))
     role = LocalRole(
         node=node,
         own=[consul_service(settings.ports.server)] if identity.server else [],
@@ -201,7 +225,7 @@ def _build_local(assembly: Assembly) -> None:
             check_output_max_size=settings.discovery.check_output_max_size,
             discard_check_output=settings.discovery.discard_check_output,
             tls_for_checks=AgentTls(own, settings.tls.server_name) if settings.tls.for_checks and own is not None else None,
-            sources=_sources(assembly, reader),
+            sources=[*_sources(assembly, reader), *([external] if external else [])],
         ),
         reader=reader,
         writer=assembly.hub,
@@ -220,6 +244,8 @@ def _build_local(assembly: Assembly) -> None:
     async def reload(new: Settings) -> None:
         discovery = new.discovery
         await role.reload(discovery.services, discovery.checks, discard_check_output=discovery.discard_check_output)
+        if external is not None:
+            external.state.discard_output = discovery.discard_check_output
 
     assembly.control.reload_local = reload
     assembly.measures["unsynced"] = role.lag

@@ -8,7 +8,7 @@ from typing import Final
 from rostra.agent.config.key import Key, Support
 from rostra.agent.config.rows.backup import BACKUP
 from rostra.agent.config.rows.definitions import CHECK, SERVICE
-from rostra.agent.config.rows.discovery import DISCOVERY, DNS, KUBERNETES, QUERIES
+from rostra.agent.config.rows.discovery import DISCOVERY, DNS, EXTERNAL_CHECKS, KUBERNETES, QUERIES
 from rostra.agent.config.rows.doors import CONSOLE, HTTP, LIMITS, MESH
 from rostra.agent.config.rows.identity import ADDRESS_KEYS, IDENTITY, PORTS
 from rostra.agent.config.rows.own import ADMISSION, ENGINE, ROLES, SOURCES
@@ -29,6 +29,7 @@ GROUPS: tuple[tuple[str, tuple[Key, ...]], ...] = (
     ("The log on etcd", ENGINE),
     ("Gossip", GOSSIP),
     ("Pods of Kubernetes", KUBERNETES),
+    ("Checks of external nodes", EXTERNAL_CHECKS),
     ("Services and checks", DISCOVERY),
     ("DNS", DNS),
     ("Queries", QUERIES),

@@ -25,6 +25,7 @@ from rostra.agent.config.raw_values import Diagnostics
 from rostra.agent.config.roles import check_doors, settle_roles, settle_upstreams
 from rostra.agent.config.rules import (
     check_backups,
+    check_external_checks,
     check_look_ups,
     check_telemetry,
     check_web_origins,
@@ -135,6 +136,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     settle_roles(merged, role, diagnostics)
     settle_etcd(merged, diagnostics, is_admitted=admitted.founds is not None)
     settle_kubernetes(merged, diagnostics)
+    check_external_checks(merged, diagnostics)
     settle_data_dir(merged, role, diagnostics, is_dev=is_dev)
     voters_expected = settle_server(merged, diagnostics, is_dev=is_dev, founds=admitted.founds)
     by_gossip = settle_upstreams(merged, role, diagnostics)

@@ -190,6 +190,16 @@ def settle_kubernetes(merged: Merged, diagnostics: Diagnostics) -> None:
             diagnostics.problem(origin, f"kubernetes.kubeconfig: {error}")
 
 
+def check_external_checks(merged: Merged, diagnostics: Diagnostics) -> None:
+    values = merged.values
+    if values["external_checks.enabled"] and not values["external_checks.allow"]:
+        problem = 'external_checks.allow is required: list the networks that the checks may call, such as ["10.20.0.0/16"]'
+        diagnostics.problem(merged.origin("external_checks.enabled"), problem)
+    if (group := values["external_checks.group"]) and not (_META_KEY.fullmatch(group) and len(group) <= LABEL_MAX):
+        problem = f"external_checks.group: {shown(group)} must have at most {LABEL_MAX} letters, digits, - and _"
+        diagnostics.problem(merged.origin("external_checks.group"), problem)
+
+
 def check_backups(merged: Merged, diagnostics: Diagnostics) -> None:
     """The processes of a server may share their settings, so those without the catalog accept them silently."""
     values, origin = merged.values, merged.origin("backup.to")

@@ -281,6 +281,18 @@ class Kubernetes(Group, frozen=True):
         return f"Kubernetes(enabled={self.enabled})"
 
 
+class ExternalChecks(Group, frozen=True):
+    """Checks of nodes without an agent."""
+
+    enabled: bool
+    allow: tuple[str, ...]
+    group: str
+    token: str
+
+    def __repr__(self) -> str:
+        return f"ExternalChecks(enabled={self.enabled})"
+
+
 class Queries(Group, frozen=True):
     """How long blocking queries wait."""
 
@@ -529,6 +541,7 @@ class Settings(Group, frozen=True):
     watches: tuple[Plan, ...]
     dns: Dns
     kubernetes: Kubernetes
+    external_checks: ExternalChecks
     queries: Queries
     limits: Limits
     http: Http

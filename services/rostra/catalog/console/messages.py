@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from rostra.catalog.console.external import Assignment, Assignments
 from rostra.catalog.console.finder import Hit
 from rostra.catalog.console.impact import Impact
 from rostra.catalog.console.locks import Lock
@@ -14,7 +15,7 @@ from rostra.catalog.console.window import R, Selected, Window
 from rostra.catalog.store.standing import State, state_of
 from rostra.common.durations import format_go_duration
 from rostra.common.model.catalog import Check
-from rostra.common.model.check_kinds import CHECK_KINDS, NO_DEFINITION, CheckDefinition
+from rostra.common.model.check_kinds import CHECK_KINDS, CheckDefinition
 from rostra.common.model.plain import place_of
 from rostra.errors import BadRequest
 from rostra.v1 import common_pb2, console_pb2
@@ -82,12 +83,12 @@ def node_to_proto(row: NodeRow, instances: int, checks: int) -> console_pb2.Node
     )
 
 
-def instance_to_proto(row: InstanceRow) -> console_pb2.InstanceHealth:
-    service = row.instance.service
+def instance_to_proto(row: InstanceRow, assignments: Assignments) -> console_pb2.InstanceHealth:
+    node, service = row.instance.node, row.instance.service
     return console_pb2.InstanceHealth(
         id=service.id,
         service=service.name,
-        node=row.instance.node.name,
+        node=node.name,
         address=row.address,
         port=place_of(row.instance)[1],
         state=state_to_proto(row.state),
@@ -96,11 +97,12 @@ def instance_to_proto(row: InstanceRow) -> console_pb2.InstanceHealth:
         meta=service.meta,
         weight_passing=service.weights.passing,
         weight_warning=service.weights.warning,
-        checks=[check_to_proto(check) for check in row.instance.checks],
+        checks=[check_to_proto(check, assignments.of(node, check)) for check in row.instance.checks],
+        not_pinged=node.meta.get("external-probe") == "true",
     )
 
 
-def check_to_proto(check: Check) -> console_pb2.CheckHealth:
+def check_to_proto(check: Check, assignment: Assignment) -> console_pb2.CheckHealth:
     output = check.output.encode()
     return console_pb2.CheckHealth(
         id=check.check_id,
@@ -113,13 +115,10 @@ def check_to_proto(check: Check) -> console_pb2.CheckHealth:
         output_truncated=len(output) > MAX_OUTPUT_BYTES,
         notes=check.notes,
         of_node=not check.service_id,
-        not_run=_is_not_run(check),
+        not_run=bool(assignment.not_run_reason),
+        runner=assignment.runner,
+        not_run_reason=assignment.not_run_reason,
     )
-
-
-def _is_not_run(check: Check) -> bool:
-    """Agents keep the definitions of their checks to themselves. So a definition in the catalog is one that no agent has."""
-    return check.definition is not NO_DEFINITION and any(getattr(check.definition, kind.field) for kind in CHECK_KINDS)
 
 
 def problem_to_proto(problem: Problem) -> console_pb2.Problem:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final
 
 from rostra.catalog.console.change_lists import ChangeList, has_keys
+from rostra.catalog.console.external import Assignments, is_of_program
 from rostra.catalog.console.finder import Finder
 from rostra.catalog.console.history import ServiceHistory
 from rostra.catalog.console.impact import impact_of
@@ -42,6 +43,7 @@ from rostra.catalog.store.visibility import lists_key, sees_node
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.members import Member
+from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
 from rostra.common.model.sessions import Session
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, keys_topic
 from rostra.common.rpc.time_slices import begin_request, in_slices
@@ -129,19 +131,23 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         selection: Selection[Any] = Selection(window_from_proto(request.window))
         service, node, service_id = fold(request.service), fold(request.node), fold(request.id)
         topic = Topic(TopicKind.SERVICE, service) if service else Topic(TopicKind.NODE, node)
-        meta, caller = await self._read(request.header, request.read, (topic,))
+        topics = (topic, RUNNERS) if self._state.store.has_instances(RUNNER_SERVICE) else (topic,)
+        meta, caller = await self._read(request.header, request.read, topics)
         store, tags = self._state.store, Counter[str]()
-        here = store.nodes.get(node)
-        node_checks = store.checks_of(node, "") if here is not None and sees_node(caller, here.name) else []
+        assignments, node_checks, of_program = Assignments(store, caller), [], False
+        if (here := store.nodes.get(node)) is not None and sees_node(caller, here.name):
+            node_checks = [check_to_proto(check, assignments.of(here, check)) for check in store.checks_of(node, "")]
+            of_program = is_of_program(store, here)
         async for row in instances(store, caller, service=service, node=node, service_id=service_id):
             tags.update(row.tags)
             selection.add(row)
-        rows, selected = await _messages(selection.result(), instance_to_proto)
+        rows, selected = await _messages(selection.result(), partial(instance_to_proto, assignments=assignments))
         return console_pb2.ListInstancesResponse(
             summary=summary_to_proto(selected, meta, now_ms()),
             rows=rows,
             tags=tags_to_proto(tags, MAX_TAGS),
-            node_checks=map(check_to_proto, node_checks),
+            node_checks=node_checks,
+            of_program=of_program,
         )
 
     @in_any_datacenter(ConsoleServiceStub)

@@ -79,7 +79,7 @@ def _explain(api: Api, service: str, options: Namespace) -> int:
         complain("It is unknown whether the dns service of the agent's node runs. This is what it would answer.")
     rows.sort(key=lambda row: (_is_answered(row), not _reason(row)))
     answered = sum(map(_is_answered, rows))
-    shown = rows if options.all else [row for row in rows if _reason(row) not in ("", LIMIT) or _not_run(row)]
+    shown = rows if options.all else [row for row in rows if _reason(row) not in ("", LIMIT) or _about_runs(row)]
     if options.format == "json":
         named = {"service": service, "dns_name": first["dns_name"], "dns_ttl_s": first["dns_ttl_s"]}
         limiting = {name: first[name] for name in ("hidden", "known_leader", "dns_service") if name in first}
@@ -137,9 +137,17 @@ def _reason(row: Row) -> str:
     return UNKNOWN if row["dns"] is None else str(row["dns"]["reason"])
 
 
-def _not_run(row: Row) -> list[str]:
-    """The quoted names of the checks that no agent runs. Older servers do not tell."""
-    return [f'"{check["name"] or check["id"]}"' for check in row["checks"] if check.get("not_run")]
+def _about_runs(row: Row) -> list[str]:
+    """Says who runs the checks that are defined in the catalog, or why no agent does. Older servers do not tell."""
+    names: dict[tuple[str, str], list[str]] = {}
+    for check in row["checks"]:
+        if who := "no agent" if check.get("not_run") else check.get("runner"):
+            names.setdefault((who, first_line(check.get("not_run_reason", ""))), []).append(f'"{check["name"] or check["id"]}"')
+    notes = [
+        f"{who} runs {'the check' if len(checks) == 1 else 'the checks'} {', '.join(checks)}{reason and f' ({reason})'}"
+        for (who, reason), checks in names.items()
+    ]
+    return [*notes, "rostra sends no pings for external-probe"] if row.get("not_pinged") else notes
 
 
 def _cells(row: Row, now_ms: int) -> list[str]:
@@ -149,8 +157,7 @@ def _cells(row: Row, now_ms: int) -> list[str]:
     since = f"{clock(since_ms)} ({duration(now_ms - since_ms)})" if since_ms else ""
     in_dns = ("partly" if reason else "yes") if _is_answered(row) else UNKNOWN if reason == UNKNOWN else "no"
     text = _state(check, reason) if check else REASONS[reason].format(detail=detail) if reason in REASONS else reason or row["state"]
-    if names := _not_run(row):
-        text += f"; no agent runs {'the check' if len(names) == 1 else 'the checks'} {', '.join(names)}"
+    text = "; ".join([text, *_about_runs(row)])
     host = f"[{row['address']}]" if ":" in row["address"] else row["address"]
     node = row["node"] if any(check["id"] == MEMBER_CHECK for check in row["checks"]) else f"{row['node']} (no agent)"
     return [row["id"], node, f"{host}:{row['port']}" if row["port"] else host, in_dns, since, text]

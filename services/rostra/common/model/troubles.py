@@ -199,6 +199,18 @@ KINDS: Final[Mapping[str, Kind]] = {
         "Rename one of the two, or register the container that defines it. Replicas need equal labels, the same project or SERVICE_NAME, "
         "and the same published port for checks.",
     ),
+    "runner_full": Kind(
+        "external",
+        False,
+        "A runner has more checks of external nodes than it may run, so some keep their last status.",
+        "Add a runner to its group.",
+    ),
+    "runner_refused": Kind(
+        "external",
+        False,
+        "The servers refuse reads or writes of a runner, so external nodes may keep an old status.",
+        "Give external_checks.token the rights of rostra grant -program external-checks, for all external nodes of its group.",
+    ),
 }
 _NOT_GOSSIPED: Final = frozenset(name for name, kind in KINDS.items() if not kind.is_gossiped)
 

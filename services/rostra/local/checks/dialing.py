@@ -10,7 +10,7 @@ import os
 import socket
 import ssl
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from msgspec import Struct, field
@@ -29,6 +29,10 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 class DialError(Exception):
     """The connection failed. The text is the check's output."""
+
+
+class NotPermitted(Exception):
+    """The dialer may not call the address. This is no ``DialError``, because it says nothing about the health of the service."""
 
 
 class Tls(Struct, frozen=True):
@@ -50,12 +54,27 @@ class Dialer(Struct):
     """The agent's certificate and authorities, if checks use them."""
     is_strict: bool = False
     """Refuses old ciphers, versions and keys, as rostra's own connections do. For connections that carry data of the cluster."""
+    permits: Callable[[str], bool] | None = None
+    """Judges the IP address of each connection, for checks of external nodes. None: all are permitted."""
     _lookups: dict[str, asyncio.Future[list[str]]] = field(default_factory=dict)
     _slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_LOOKUPS))
     _contexts: dict[tuple[Tls, bool], ssl.SSLContext] = field(default_factory=dict)
 
+    @property
+    def is_restricted(self) -> bool:
+        """Whether the authors of the checks are not trusted. If so, an output must not quote the content of an answer."""
+        return self.permits is not None
+
     async def addresses(self, host: str) -> list[str]:
-        """Returns the IP addresses of ``host``, which may itself be an IP address. Raises ``DialError``."""
+        """Returns the permitted IP addresses of ``host``, which may itself be one. Raises ``DialError`` or ``NotPermitted``."""
+        found = await self._resolve(host)
+        if self.permits is None:
+            return found
+        if permitted := list(filter(self.permits, found)):
+            return permitted
+        raise NotPermitted(f"external_checks.allow does not permit {', '.join(sorted(found))}")
+
+    async def _resolve(self, host: str) -> list[str]:
         try:
             ipaddress.ip_address(host.partition("%")[0])
         except ValueError:

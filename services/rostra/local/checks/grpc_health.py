@@ -43,7 +43,8 @@ class GrpcCheck:
             return critical("rpc error: code = DeadlineExceeded desc = context deadline exceeded")
         except aio.AioRpcError as error:
             code = "".join(word.capitalize() for word in error.code().name.split("_"))
-            return critical(f"rpc error: code = {code} desc = {error.details()}")
+            details = "" if self._dialer.is_restricted else f" desc = {error.details()}"
+            return critical(f"rpc error: code = {code}{details}")
         except DialError as error:
             return critical(f"rpc error: code = Unavailable desc = {error}")
         if not is_well:
@@ -53,13 +54,13 @@ class GrpcCheck:
     @contextlib.asynccontextmanager
     async def _channel(self) -> AsyncIterator[aio.Channel]:
         host, port = split_address(self._address)
-        if self._tls is None:
+        if self._tls is None and not self._dialer.is_restricted:  # grpc resolves the name itself
             async with aio.insecure_channel(host_port(host, port), options=OPTIONS) as channel:
                 yield channel
             return
         authority = ("grpc.default_authority", self._server_name or self._address)
         async with (
             tunnel(await self._dialer.connect(host, port, self._tls)) as target,
-            aio.insecure_channel(target, options=[*OPTIONS, authority, ("grpc.http2_scheme", "https")]) as channel,
+            aio.insecure_channel(target, options=[*OPTIONS, authority, ("grpc.http2_scheme", "https" if self._tls else "http")]) as channel,
         ):
             yield channel

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import SplitResult, unquote, urljoin, urlsplit
 
-from rostra.common.http_exchange import FRAMING, REDIRECTS, ExchangeError, Response, Tail, exchange, request_bytes
+from rostra.common.http_exchange import FRAMING, REDIRECTS, ExchangeError, NotHttp, Response, Tail, exchange, request_bytes
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.hidden import shown_url
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
@@ -51,6 +51,8 @@ class HttpCheck:
         except TimeoutError:
             if not response.head_done:
                 return self._failed("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")
+        except NotHttp as error:
+            return self._failed("malformed HTTP response" if self._dialer.is_restricted else str(error))
         except (DialError, ExchangeError) as error:
             return self._failed(str(error))
         except OSError as error:
@@ -58,7 +60,9 @@ class HttpCheck:
         except ValueError as error:
             why = error if self._shown_url == self._url else "invalid URL"  # the error may quote a part of the password
             return critical(f'parse "{self._shown_url}": {why}')
-        output = f"HTTP {self._method} {self._shown_url}: {response.status_line} Output: {response.tail.text}"
+        output = f"HTTP {self._method} {self._shown_url}: {response.status_line}"
+        if not self._dialer.is_restricted:
+            output += f" Output: {response.tail.text}"
         return Outcome(status_of(response.status), output)
 
     def _failed(self, why: str) -> Outcome:
@@ -89,7 +93,8 @@ class HttpCheck:
         fields = _headers(parts, self._headers, is_first_host=_host_of(parts) == _host_of(urlsplit(self._url)))
         request = request_bytes(method, _target(parts), fields, body)
         streams = await self._dialer.connect(parts.hostname, parts.port or PORTS[parts.scheme], tls)
-        await exchange(streams, request, response, wants_body=lambda: method != "HEAD" and not self._is_followed(response))
+        shows_body = method != "HEAD" and not self._dialer.is_restricted
+        await exchange(streams, request, response, wants_body=lambda: shows_body and not self._is_followed(response))
 
     def _is_followed(self, response: Response) -> bool:
         if response.status not in REDIRECTS:

@@ -194,6 +194,8 @@ def outcome(key: Key, argv: list[str], machine: Machine, culprit: str) -> Suppor
         beside.append("-backup-to=some")
     if key.path == "kubernetes.stateful_set":
         beside.append("-node=servers-0")
+    if key.path == "external_checks.enabled":
+        beside.append('-hcl=external_checks { allow = ["10.20.0.0/16"] }')
     if key.path == "audit.enabled":
         beside.append('-hcl=audit { sink "file" { path = "audit.json" } }')
     if key.path.startswith(("etcd.", "consensus_engine")):
@@ -240,6 +242,12 @@ def test_each_further_key_of_the_table_does_what_its_row_says(path: str, write: 
     key = SETTINGS[path]
     argv = ["-config-file", write("one.json", json.dumps(nested(path, another(key))))]
     assert outcome(key, argv, machine, path) is key.support
+
+
+@pytest.mark.parametrize(("block", "name"), [("enabled = true", "allow"), ('allow = ["db.example"]', "allow"), ('group = "a b"', "group")])
+def test_a_runner_needs_networks_and_a_plain_group(block: str, name: str, machine: Machine) -> None:
+    with pytest.raises(ConfigError, match=rf"external_checks\.{name}"):
+        load(["-dev", f"-hcl=external_checks {{ {block} }}"], {}, machine=machine)
 
 
 @pytest.mark.parametrize("flag", FLAGS_OF_2_2)

@@ -89,6 +89,10 @@ class DefinitionBody(Body, forbid_unknown_fields=False):
     timeout_duration: Duration = ""
     deregister_critical_service_after: Duration = ""
     deregister_critical_service_after_duration: Duration = ""
+    h2ping_use_tls: bool = field(name="H2PingUseTLS", default=True)
+    success_before_passing: Count = 0
+    failures_before_critical: Count = 0
+    failures_before_warning: Count = 0
 
 
 class CatalogCheckBody(Body):

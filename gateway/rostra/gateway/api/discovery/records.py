@@ -164,6 +164,10 @@ class DefinitionRecord(Struct, rename="pascal", omit_defaults=True):
     alias_service: str = ""
     ttl: int = field(name="TTL", default=0)
     """In nanoseconds; Consul shows only this duration as a number."""
+    h2ping_use_tls: bool = field(name="H2PingUseTLS", default=True)
+    success_before_passing: int = 0
+    failures_before_critical: int = 0
+    failures_before_warning: int = 0
 
 
 class CheckRecord(Struct, rename="pascal"):
@@ -381,6 +385,7 @@ def definition_record(definition: CheckDefinition) -> DefinitionRecord:
         deregister_critical_service_after=_duration(definition.deregister_critical_service_after_s),
         header=definition.header,
         script_args=definition.args,
+        h2ping_use_tls=not definition.h2ping_plaintext,
         ttl=round(definition.ttl_s * 1e9),
     )
     for name, value in _same_fields(definition):

@@ -154,7 +154,8 @@ def _with_shown(body: AgentCheckBody) -> AgentCheckBody:
     if body.definition == _NO_DEFINITION_BODY:
         return body
     shared = set(AgentCheckBody.__struct_fields__).intersection(DefinitionBody.__struct_fields__)
-    return replace(body, **{name: getattr(body, name) or getattr(body.definition, name) for name in shared})
+    merged = replace(body, **{name: getattr(body, name) or getattr(body.definition, name) for name in shared})
+    return replace(merged, h2ping_use_tls=body.h2ping_use_tls and body.definition.h2ping_use_tls)  # its default is true
 
 
 def check_status(text: str) -> HealthStatus:
@@ -175,8 +176,10 @@ def _local_status(text: str, refusal: str) -> HealthStatus:
 def _catalog_definition(body: DefinitionBody) -> CheckDefinition:
     if body == _NO_DEFINITION_BODY:
         return NO_DEFINITION
+    same = dict(_from_definition(body))
     return CheckDefinition(
-        **dict(_from_definition(body)),
+        **same,
+        h2ping_plaintext="h2ping" in same and not body.h2ping_use_tls,
         header=_header(body.header),
         ttl_s=_not_negative(body.ttl),
         args=tuple(body.script_args),

@@ -31,6 +31,8 @@ export function checkList(page, checks) {
         h("span", { class: "quiet" }, about),
       ),
       check.not_run && h("p", null, t("checks.not_run")),
+      check.not_run_reason && h("p", null, t("checks.not_run_reason", { reason: check.not_run_reason })),
+      check.runner && h("p", { class: "quiet" }, t("checks.runner", { name: check.runner })),
       !isShort && output(page, check),
     );
   };

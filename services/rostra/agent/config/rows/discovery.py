@@ -131,6 +131,17 @@ KUBERNETES = (
         "cluster if the replicas no longer include its pod. The node must have the pod's name.", field="kubernetes.stateful_set"),
 )  # fmt: skip
 
+EXTERNAL_CHECKS = (
+    Key(WORKS, "external_checks.enabled", BOOL, False, "Run a share of the checks of nodes that have no agent.",
+        field="external_checks.enabled"),
+    Key(WORKS, "external_checks.allow", Kind.NETWORKS, (), "Networks that these checks may call; required. Loopback and link-local "
+        "addresses need an entry inside their own range.", field="external_checks.allow"),
+    Key(WORKS, "external_checks.group", STRING, "", "Check only the nodes whose metadata external-group has this value; by default those "
+        "without it.", field="external_checks.group"),
+    Key(WORKS, "external_checks.token", Kind.SECRET, "", "ACL token that reads the nodes and writes the results; by default the one for "
+        "services of configuration files.", field="external_checks.token", secret=True),
+)  # fmt: skip
+
 QUERIES = (
     Key(WORKS, "default_query_time", DURATION, 300.0, "Wait time of a blocking query that sets none.",
         flags=("default-query-time",), field="queries.default_query_time_s", minimum=0.001),

@@ -1,0 +1,26 @@
+"""The verdict about the agents that check external nodes. A dead runner cannot report a trouble, so the catalog decides. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.runners import RUNNER_SERVICE, passing_runners
+from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, forbidden
+
+
+def of_runners(runners: Sequence[ServiceInstance], *, sees_all: bool) -> Verdict | None:
+    """None if no runner is visible."""
+    if not runners:
+        return None
+    if not sees_all:
+        return forbidden("node:read on all runners")
+    groups = passing_runners(runners)
+    idle = [f'of the group "{group}"' if group else "without a group" for group, names in sorted(groups.items()) if not names]
+    if not idle:
+        return Verdict(State.PASSING, f"Runners of external checks that pass: {sum(map(len, groups.values()))} of {len(runners)}.")
+    return Verdict(
+        State.WARNING,
+        f"No runner {' or '.join(idle[:MOST_NAMES])} passes, so external nodes keep their last status.",
+        f"Start a runner, or end its maintenance. rostra explain {RUNNER_SERVICE} shows what is wrong with each.",
+    )

@@ -1,0 +1,66 @@
+"""Who runs a check whose definition is in the catalog, or why no agent does. Pure."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.visibility import sees_service
+from rostra.common.access.caller import Caller
+from rostra.common.model.catalog import SERF_HEALTH, Check, Node
+from rostra.common.model.check_kinds import CHECK_KINDS, NO_DEFINITION
+from rostra.common.model.runners import NOT_RUN, RUN_KINDS, RUNNER_SERVICE, Groups, group_of, is_marked_external, passing_runners, runner_of
+
+MAX_REASON: Final = 300
+
+
+class Assignment(Struct, frozen=True):
+    """Both are empty for the check of an agent, and if the caller may not see the runner."""
+
+    runner: str = ""
+    not_run_reason: str = ""
+
+
+class Assignments:
+    """The runners of checks, for one answer."""
+
+    def __init__(self, store: Store, caller: Caller) -> None:
+        self._store = store
+        self._caller = caller
+
+    def of(self, node: Node, check: Check) -> Assignment:
+        """Agents keep the definitions of their own checks to themselves. So only a runner runs a definition in the catalog."""
+        definition = check.definition
+        if definition is NO_DEFINITION or not any(getattr(definition, kind.field) for kind in CHECK_KINDS):
+            return Assignment()
+        if reason := self._obstacle(node, check):
+            return Assignment(not_run_reason=reason)
+        runner = runner_of(node, self._groups)
+        refusal = check.output.removeprefix(NOT_RUN)[:MAX_REASON] if check.output.startswith(NOT_RUN) else ""
+        return Assignment(runner if sees_service(self._caller, runner, RUNNER_SERVICE) else "", refusal)
+
+    def _obstacle(self, node: Node, check: Check) -> str:
+        if not any(getattr(check.definition, field) for field in RUN_KINDS):
+            return "runners do not run this kind of check"
+        if (fold(node.name), fold(SERF_HEALTH)) in self._store.checks:
+            return "its node has an agent, so register it there"
+        if is_of_program(self._store, node):
+            return "its node belongs to a program"
+        if not is_marked_external(node):
+            return "its node lacks the metadata external-node=true"
+        if not self._groups.get(group := group_of(node)):
+            return f'the group "{group}" has no passing runner' if group else "there is no passing runner"
+        return ""
+
+    @cached_property
+    def _groups(self) -> Groups:
+        return passing_runners(self._store.instances(RUNNER_SERVICE))
+
+
+def is_of_program(store: Store, node: Node) -> bool:
+    """Whether a program's session owns the node. They have the same ID."""
+    session = store.sessions.get(fold(node.id))
+    return session is not None and session.owns_node

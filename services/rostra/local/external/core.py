@@ -1,0 +1,168 @@
+"""The checks of a runner's nodes: what the catalog has, the last results, and what is due to be written. Sans-I/O.
+
+The catalog is the only lasting state. A result is written at most once, so two runners that disagree write no faster than they check.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.common.model.catalog import Check, HealthStatus
+from rostra.common.model.runners import NOT_RUN
+from rostra.common.model.topics import check_key
+from rostra.local.core import MAX_OUTPUT_BYTES
+from rostra.local.external.rules import asks_for_runner, refusal_of
+from rostra.local.records import CheckState, after_run
+from rostra.local.rules import INTERVAL_MIN_S, kinds_of
+
+MAX_CHECKS: Final = 2000
+
+
+class Result(Struct, frozen=True):
+    """``status`` is None for a refused check, which keeps the status that the catalog has."""
+
+    status: HealthStatus | None
+    output: str
+
+
+class Tracked(Struct, eq=False):
+    """One check. A new definition, or a check that was deleted and registered again, gets a new object."""
+
+    stored: Check
+    """The catalog's record."""
+    counts: CheckState
+    """The consecutive results, for the thresholds."""
+    result: Result | None = None
+    """The last result, until it is written."""
+    is_first: bool = True
+    """No result was noted yet. The first output is written at once."""
+    is_refused: bool = False
+    is_writing: bool = False
+    output_at: float = math.inf
+    """When a new output is written even without a new status."""
+    retry_at: float = 0.0
+    """No write before this time, unless the catalog's record changes."""
+    write_error: str = ""
+    """Why the catalog has refused the last write."""
+    critical_since: float | None = None
+    """Since when the catalog has had the check as critical, on the runner's clock. None: it is not critical, or no server was asked."""
+
+    @property
+    def wanted(self) -> Check:
+        """The catalog's record with the last result."""
+        if self.result is None:
+            return self.stored
+        return replace(self.stored, status=self.result.status or self.stored.status, output=self.result.output)
+
+    @property
+    def has_new_status(self) -> bool:
+        return self.result is not None and self.result.status not in (None, self.stored.status)
+
+    def is_due(self, now: float) -> bool:
+        if self.result is None or now < self.retry_at:
+            return False
+        return self.has_new_status or (self.result.output != self.stored.output and self.output_at <= now)
+
+    def may_remove_service(self, now: float) -> bool:
+        """Whether ``DeregisterCriticalServiceAfter`` may have passed. This runner must have seen the check fail."""
+        after_s = self.stored.definition.deregister_critical_service_after_s
+        if not (after_s and self.stored.service_id and self.stored.status is HealthStatus.CRITICAL):
+            return False
+        return self.counts.failures > 0 and (self.critical_since is None or self.critical_since + after_s <= now)
+
+
+class ExternalState:
+    """The checks by ``check_key``."""
+
+    def __init__(self, update_interval_s: float, output_max_size: int, *, max_checks: int = MAX_CHECKS) -> None:
+        self.checks: dict[str, Tracked] = {}
+        self.left_out: dict[str, None] = {}
+        """The checks beyond the limit, in the order in which they get a free place."""
+        self.discard_output = False
+        self._update_interval_s = update_interval_s
+        self._output_max_size = min(output_max_size, MAX_OUTPUT_BYTES)
+        self._max_checks = max_checks
+        self._running: set[str] = set()
+        self._of_node: dict[str, list[str]] = {}
+
+    def set_node(self, node: str, checks: Iterable[Check], now: float) -> list[tuple[str, Check | None]]:
+        """Replaces the checks of a node. Returns the checks to stop (None) and to start, in order."""
+        found = {check_key(node, check.check_id): check for check in checks if asks_for_runner(check.definition)}
+        runs: list[tuple[str, Check | None]] = []
+        for key in self._of_node.pop(node, ()):
+            old, new = self.checks[key].stored, found.get(key)
+            if new is None or (new.create_index, new.service_id, new.definition) != (old.create_index, old.service_id, old.definition):
+                del self.checks[key]
+                self.left_out.pop(key, None)
+                self._running.discard(key)
+                runs.append((key, None))
+        if found:
+            self._of_node[node] = list(found)
+        for key, check in found.items():
+            if key in self.checks:
+                _update(self.checks[key], check)
+            else:
+                self.checks[key] = Tracked(check, CheckState(check, check))
+            if reason := refusal_of(check.definition):
+                self.refuse(key, reason, now)
+            elif key not in self._running:
+                self.left_out[key] = None
+        runs += self._fill_places()
+        for key in found.keys() & self.left_out.keys():
+            self.refuse(key, f"its runner already has {self._max_checks:,} checks", now)
+        return runs
+
+    def observe(self, key: str, status: HealthStatus, output: str, now: float) -> None:
+        """Notes the result of a run. The status changes when a threshold is reached."""
+        tracked = self.checks[key]
+        tracked.is_refused = False
+        tracked.counts, new_status = after_run(replace(tracked.counts, check=tracked.wanted), status)
+        if new_status is not None:
+            limit = min(tracked.stored.definition.output_max_size or self._output_max_size, self._output_max_size)
+            kept = "" if self.discard_output else output.encode(errors="replace")[:limit].decode(errors="ignore")
+            self._note(tracked, Result(new_status, kept), now)
+
+    def refuse(self, key: str, reason: str, now: float) -> None:
+        """Notes that a check was not run. It keeps its status, and its output says why."""
+        tracked = self.checks[key]
+        tracked.is_refused = True
+        tracked.counts = CheckState(tracked.stored, tracked.stored)
+        self._note(tracked, Result(None, f"{NOT_RUN}{reason}"), now)
+
+    def due(self, now: float) -> list[Tracked]:
+        """Returns the checks to write, those with a new status first."""
+        return sorted((each for each in self.checks.values() if each.is_due(now)), key=lambda each: not each.has_new_status)
+
+    def _note(self, tracked: Tracked, result: Result, now: float) -> None:
+        is_urgent = tracked.is_first or tracked.is_refused != tracked.stored.output.startswith(NOT_RUN)
+        tracked.result, tracked.is_first = result, False
+        if tracked.wanted == tracked.stored:
+            tracked.output_at, tracked.write_error = math.inf, ""
+        else:
+            tracked.output_at = min(tracked.output_at, now if is_urgent else now + self._update_interval_s)
+
+    def _fill_places(self) -> list[tuple[str, Check | None]]:
+        runs: list[tuple[str, Check | None]] = []
+        while self.left_out and len(self._running) < self._max_checks:
+            key = next(iter(self.left_out))
+            del self.left_out[key]
+            self._running.add(key)
+            check = self.checks[key].stored
+            self.checks[key] = Tracked(check, CheckState(check, check))
+            definition = replace(check.definition, interval_s=max(check.definition.interval_s, INTERVAL_MIN_S))
+            # The type is a label of a metric, and a registration may have any text there.
+            runs.append((key, replace(check, definition=definition, type=kinds_of(definition)[0].type)))
+        return runs
+
+
+def _update(tracked: Tracked, check: Check) -> None:
+    if check == tracked.stored:
+        return
+    if not tracked.has_new_status and not tracked.is_writing:
+        tracked.result = None  # it only confirmed the old record, and may be older than the new one
+    tracked.stored, tracked.retry_at, tracked.critical_since = check, 0.0, None

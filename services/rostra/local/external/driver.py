@@ -1,0 +1,237 @@
+"""The asyncio shell of a runner. It watches the list of nodes, the runners' service, and each node of its share."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec import Struct
+from prometheus_client import Gauge
+
+from rostra.common.access.caller import UNKNOWN_TOKEN
+from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Service, ServiceInstance
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
+from rostra.common.model.topics import NODES, Topic, TopicKind, node_key
+from rostra.common.role_clients.console import ConsoleClient
+from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.time_slices import in_slices
+from rostra.common.telemetry import troubles
+from rostra.errors import RostraError
+from rostra.local.checks.dialing import Dialer
+from rostra.local.checks.outcome import Outcome
+from rostra.local.core import CHECK_OUTPUT_MAX_SIZE
+from rostra.local.external.core import ExternalState
+from rostra.local.external.reporter import Reporter
+from rostra.local.external.rules import AllowList, asks_for_runner
+from rostra.local.external.share import Share
+from rostra.local.runs import CheckRuns
+from rostra.local.sources.feed import Group, Receiver, printable, stated_check
+from rostra.v1.console_pb2 import ListInstancesRequest, Window
+from rostra.views.reader import Reader, Reading, Writer
+from rostra.views.view import View
+
+log = logging.getLogger("rostra.local")
+
+FIRST_RUN_S: Final = 1.0
+"""A check runs within this time after the runner has got it. Its last run at another runner may be a whole interval ago."""
+WATCH_S: Final = 60.0
+"""After this time a watch begins again, with the agent's present token."""
+TICK_S: Final = 1.0
+MAX_NODES: Final = 10_000
+"""Most nodes of a runner. Each is a topic on the stream that DNS and the gateway also need."""
+
+_NODES = Gauge("rostra_local_external_nodes", "External nodes that belong to this runner")
+_CHECKS = Gauge("rostra_local_external_checks", "Checks of this runner's external nodes: run, refused or left_out", ["state"])
+
+
+class RunnerSettings(Struct, frozen=True):
+    """``node`` is the name of the runner's own node. ``token`` returns the secret for all its reads and writes."""
+
+    node: str
+    group: str
+    allow: Sequence[str]
+    token: Callable[[], str]
+
+
+class ExternalDriver:
+    """Implements ``Source``: the only instance that it delivers is the runner's own service."""
+
+    name = "external-checks"
+
+    def __init__(
+        self, settings: RunnerSettings, state: ExternalState, reader: Reader, writer: Writer, servers: ConsoleClient, rng: random.Random
+    ) -> None:
+        self.state = state
+        self._settings = settings
+        self._reader = reader
+        self._servers = servers
+        self._reporter = Reporter(state, writer, servers, settings.token, self._confirm_share)
+        self._runs = CheckRuns(
+            settings.node,
+            reader,
+            rng,
+            observed=self._observe,
+            followed=self._observe,
+            refused=lambda key, reason: state.refuse(key, printable(reason), _now()),
+            dialer=Dialer(permits=AllowList(settings.allow).permits),
+            first_within_s=FIRST_RUN_S,
+        )
+        self._share = Share(settings.node, settings.group, ())
+        self._is_share_applied = asyncio.Event()
+        self._watches: dict[str, asyncio.Task[None]] = {}
+        self._of_program: dict[str, tuple[int, bool]] = {}
+        """By node: its modify index, and whether a program's session owned it then."""
+        self._nodes_left_out = 0
+        self._is_token_unknown = False
+        self._are_runners_hidden = False
+
+    @property
+    def token(self) -> str:
+        return self._settings.token()
+
+    async def run(self, receiver: Receiver) -> None:
+        """Runs until it is cancelled."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._runs.run(), name="external: checks")
+                group.create_task(self._reporter.write_results(), name="external: results")
+                group.create_task(self._reporter.remove_services(), name="external: removals")
+                group.create_task(self._watch((RUNNERS, NODES), partial(self._take_share, group)), name="external: share")
+                while True:
+                    receiver.deliver([self._own_service()])
+                    self._report()
+                    await asyncio.sleep(TICK_S)
+        finally:
+            self._drop_all()
+
+    async def _watch(self, topics: Sequence[Topic], take: Callable[[Reading], Awaitable[None]]) -> None:
+        """Calls ``take`` at first and after each change. While no server answers, everything stays as it is."""
+        seen: object = None
+        while True:
+            try:
+                with acting_for(self.token):
+                    reading = await self._reader.wait(topics, partial(_differs, seen), timeout_s=WATCH_S)
+                    seen = _version(reading)
+                    await take(reading)
+            except RostraError as error:
+                log.debug("external nodes cannot be read", extra={"reason": error})
+                if UNKNOWN_TOKEN in str(error) and RUNNERS in topics:
+                    self._is_token_unknown = True
+                    self._drop_all()
+                seen = None
+                await asyncio.sleep(TICK_S)
+
+    async def _take_share(self, group: asyncio.TaskGroup, reading: Reading) -> None:
+        runners, nodes = reading.views
+        before, share = self._share, self._share_by(runners)
+        self._is_token_unknown = False
+        self._are_runners_hidden = runners.hides and not share.is_listed
+        own = [node_key(each.name) async for each in in_slices(nodes.values()) if isinstance(each, Node) and share.has(each)]
+        self._nodes_left_out = len(own[MAX_NODES:])
+        # A runner that gossip has failed was probably cut off from its nodes too. Its results from that time say nothing about them.
+        kept = set(own[:MAX_NODES]) if share.gossip_index == before.gossip_index else set()
+        async for node in in_slices(list(self._watches.keys() - kept)):
+            self._drop(node)
+        async for node in in_slices(own[:MAX_NODES]):
+            if node not in self._watches:
+                self._watches[node] = group.create_task(self._watch_node(node), name="external: node")
+        if share.groups != before.groups:
+            log.info("runners changed", extra={"passing": len(share.groups[self._settings.group]), "nodes": len(self._watches)})
+        self._share = share
+        self._is_share_applied.set()
+
+    async def _confirm_share(self) -> None:
+        """Returns when the checks are those of a list of runners that the leader has just confirmed."""
+        while True:
+            with acting_for(self.token):
+                share = self._share_by((await self._reader.read((RUNNERS,), Consistency.DEFAULT)).views[0])
+            if (share.groups, share.gossip_index) == (self._share.groups, self._share.gossip_index):
+                return
+            self._is_share_applied.clear()
+            await self._is_share_applied.wait()
+
+    def _share_by(self, runners: View) -> Share:
+        return Share(self._settings.node, self._settings.group, [each for each in runners.values() if isinstance(each, ServiceInstance)])
+
+    async def _watch_node(self, name: str) -> None:
+        await self._watch((Topic(TopicKind.NODE, name),), partial(self._take_node, name))
+
+    async def _take_node(self, name: str, reading: Reading) -> None:
+        values = reading.views[0].values()
+        node = next((each for each in values if isinstance(each, Node)), None)
+        checks = [each for each in values if isinstance(each, Check)]
+        is_wanted = any(asks_for_runner(each.definition) for each in checks) and all(each.check_id != SERF_HEALTH for each in checks)
+        self._set_checks(name, checks if node is not None and is_wanted and not await self._is_of_program(name, node) else ())
+
+    async def _is_of_program(self, name: str, node: Node) -> bool:
+        """Asks a server, because the token need not read sessions. The node of a program always has an ID."""
+        if not node.id:
+            return False
+        if name not in self._of_program or self._of_program[name][0] != node.modify_index:
+            answer = await self._servers.list_instances(ListInstancesRequest(node=name, window=Window(limit=1)))
+            self._of_program[name] = node.modify_index, answer.of_program
+        return self._of_program[name][1]
+
+    def _set_checks(self, node: str, checks: Sequence[Check]) -> None:
+        for key, check in self.state.set_node(node, checks, _now()):
+            self._runs.follow(key, check, CHECK_OUTPUT_MAX_SIZE)
+
+    def _drop(self, node: str) -> None:
+        self._watches.pop(node).cancel()
+        self._of_program.pop(node, None)
+        self._set_checks(node, ())
+
+    def _drop_all(self) -> None:
+        for node in list(self._watches):
+            self._drop(node)
+
+    def _observe(self, key: str, outcome: Outcome) -> None:
+        self.state.observe(key, outcome.status, outcome.output, _now())
+        if self.state.checks[key].has_new_status:
+            self._reporter.wake()
+
+    def _own_service(self) -> Group:
+        """A runner whose token is gone fails its own check, so that the others take its nodes."""
+        status, output = HealthStatus.PASSING, "This agent runs checks of external nodes."
+        if self._is_token_unknown:
+            status, output = HealthStatus.CRITICAL, "external_checks.token does not exist."
+        service = Service(RUNNER_SERVICE, RUNNER_SERVICE, tags=(self._settings.group,) if self._settings.group else ())
+        return Group("external_checks", [(service, [stated_check(f"service:{RUNNER_SERVICE}", "Runner", status, output)])])
+
+    def _report(self) -> None:
+        checks, left_out = self.state.checks.values(), len(self.state.left_out)
+        not_run = sum(each.is_refused for each in checks)
+        _NODES.set(len(self._watches))
+        _CHECKS.labels("run").set(len(checks) - not_run)
+        _CHECKS.labels("refused").set(not_run - left_out)
+        _CHECKS.labels("left_out").set(left_out)
+        if left_out or self._nodes_left_out:
+            troubles.report("runner_full", f"Checks left out: {left_out:,}. Nodes left out: {self._nodes_left_out:,}.")
+        else:
+            troubles.clear("runner_full")
+        if self._is_token_unknown:
+            troubles.report("runner_refused", "Its token does not exist.")
+        elif unwritten := next((each for each in checks if each.write_error), None):
+            troubles.report("runner_refused", f"{printable(unwritten.write_error)}.", about=unwritten.stored.node)
+        elif self._are_runners_hidden:
+            troubles.report("runner_refused", "Its token may not read the runners, so it cannot share the work with them.")
+        else:
+            troubles.clear("runner_refused")
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def _version(reading: Reading) -> object:
+    """New rights and a restore bring a new snapshot, whose index may be the same."""
+    return [(view.loads, view.index, view.hides) for view in reading.views]
+
+
+def _differs(seen: object, reading: Reading) -> bool:
+    return _version(reading) != seen

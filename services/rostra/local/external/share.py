@@ -1,0 +1,25 @@
+"""The external nodes that belong to this runner. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rostra.common.model.catalog import SERF_HEALTH, Node, ServiceInstance
+from rostra.common.model.runners import Groups, is_marked_external, passing_runners, runner_of
+
+
+class Share:
+    """The share of the runner ``name``, by one list of runners. A runner that is not in the list counts itself as passing: to check a
+    node twice is better than not to check it."""
+
+    def __init__(self, name: str, group: str, runners: Sequence[ServiceInstance]) -> None:
+        self._name = name.lower()
+        own = next((each for each in runners if each.node.name.lower() == self._name), None)
+        self.is_listed = own is not None
+        self.gossip_index = next((each.modify_index for each in own.checks if each.check_id == SERF_HEALTH), 0) if own else 0
+        """Changes if gossip has failed this runner, even if it has recovered since."""
+        passing = passing_runners(runners).get(group, [])
+        self.groups: Groups = {group: passing if self.is_listed else [*passing, name]}
+
+    def has(self, node: Node) -> bool:
+        return is_marked_external(node) and runner_of(node, self.groups).lower() == self._name

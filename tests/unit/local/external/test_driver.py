@@ -1,0 +1,170 @@
+"""A runner whose views are behind the catalog, in virtual time. Its check has no port, so it fails without a connection."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+from collections.abc import AsyncIterator, Callable, Sequence
+from types import SimpleNamespace
+from typing import Any
+
+from msgspec.structs import replace
+
+from rostra.catalog.core import transactions
+from rostra.catalog.core.registrations import deregister, register
+from rostra.catalog.store.moment import Moment
+from rostra.catalog.store.store import Store
+from rostra.common.model.catalog import EXTERNAL_NODE, Check, CheckDefinition, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.keys import Transaction
+from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
+from rostra.common.model.topics import NODES, Entry, Topic, TopicKind
+from rostra.common.telemetry import troubles
+from rostra.errors import NoLeader
+from rostra.local.external.core import ExternalState
+from rostra.local.external.driver import ExternalDriver, RunnerSettings
+from rostra.v1.console_pb2 import ListInstancesResponse
+from rostra.views.view import View
+from tests.support.virtual_time import in_virtual_time
+
+PASSING, _, CRITICAL = HealthStatus
+DB = Topic(TopicKind.NODE, "db")
+PORT = Check("db", "port", "port", PASSING, service_id="db", definition=CheckDefinition(tcp="no-port", interval_s=1e6))
+
+
+class Servers:
+    """A real store behind the interfaces of a runner. The views change only with ``publish``."""
+
+    def __init__(self, *checks: Check) -> None:
+        self.store, self.index, self.has_leader, self.age_ms = Store(), 0, True, 0
+        self.views = {topic: View(topic) for topic in (RUNNERS, NODES, DB)}
+        self.set_gossip(PASSING)
+        self.register(*checks)
+        self.publish()
+
+    @property
+    def statuses(self) -> list[HealthStatus]:
+        return [check.status for check in self.store.checks_of("db", "db")]
+
+    def moment(self) -> Moment:
+        self.index += 1
+        return Moment(self.index, 0)
+
+    def register(self, *checks: Check) -> None:
+        register(self.store, self.moment(), Registration(Node("db", "", meta=EXTERNAL_NODE), service=Service("db", "db"), checks=checks))
+
+    def set_gossip(self, status: HealthStatus) -> None:
+        service, check = Service(RUNNER_SERVICE, RUNNER_SERVICE), Check("", "serfHealth", "", status)
+        register(self.store, self.moment(), Registration(Node("runner", ""), service=service, checks=(check,)))
+
+    def publish(self) -> None:
+        node = self.store.node("db")
+        for topic, values in {
+            RUNNERS: self.store.instances(RUNNER_SERVICE),
+            NODES: [node],
+            DB: [node, *self.store.checks_on("db")],
+        }.items():
+            self.views[topic].load("log", self.index, [Entry(str(number), 0, value) for number, value in enumerate(values)])
+
+    async def read(self, topics: Sequence[Topic], consistency: object) -> Any:
+        if not self.has_leader:
+            raise NoLeader
+        return SimpleNamespace(views=[self.views[topic] for topic in topics])
+
+    async def wait(self, topics: Sequence[Topic], changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
+        reading = SimpleNamespace(views=[self.views[topic] for topic in topics])
+        while not changed(reading):  # noqa: ASYNC110 - a watch may wake late
+            await asyncio.sleep(2)
+        return reading
+
+    async def write(self, transaction: Transaction) -> int:
+        self.store.commit()
+        if (result := transactions.run(self.store, self.moment(), transaction)).errors:
+            self.store.rollback()
+            raise transactions.rolled_back(result)
+        self.publish()
+        return self.index
+
+    async def list_instances(self, request: object) -> ListInstancesResponse:
+        return ListInstancesResponse(summary={"now_ms": 1 + self.age_ms}, rows=[{"checks": [{"id": "port", "since_ms": 1}]}])
+
+
+@contextlib.asynccontextmanager
+async def running(servers: Any, **limits: int) -> AsyncIterator[ExternalState]:
+    state = ExternalState(300.0, 4096, **limits)
+    driver = ExternalDriver(RunnerSettings("runner", "", [], str), state, servers, servers, servers, random.Random(1))
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(driver.run(SimpleNamespace(deliver=list)))
+        yield state
+        task.cancel()
+    troubles.forget_all()
+
+
+@contextlib.asynccontextmanager
+async def outage(servers: Servers) -> AsyncIterator[None]:
+    """In the block, a failure waits for the leader. Then the leader is back for a while."""
+    servers.has_leader = False
+    async with running(servers) as state:
+        await asyncio.sleep(10.1)
+        assert [each.has_new_status for each in state.checks.values()] == [True]
+        yield
+        servers.has_leader = True
+        await asyncio.sleep(10)
+
+
+@in_virtual_time
+async def test_the_last_result_is_written_to_the_check_as_it_is_after_an_outage() -> None:
+    async with outage(servers := Servers(PORT)):
+        servers.register(replace(PORT, notes="new"))
+        servers.publish()
+    assert [(check.status, check.notes) for check in servers.store.checks_on("db")] == [(CRITICAL, "new")]
+
+
+@in_virtual_time
+async def test_a_late_result_does_not_bring_back_a_deleted_check() -> None:
+    async with outage(servers := Servers(PORT)):
+        deregister(servers.store, Deregistration("db", check_id="port"))
+    assert servers.statuses == []
+
+
+@in_virtual_time
+async def test_a_runner_that_gossip_had_failed_writes_no_result_from_that_time() -> None:
+    servers = Servers(replace(PORT, definition=replace(PORT.definition, interval_s=5, failures_before_critical=100)))
+    servers.has_leader = False
+    async with running(servers):
+        await asyncio.sleep(600.1)
+        servers.set_gossip(CRITICAL)
+        servers.set_gossip(PASSING)
+        servers.publish()
+        servers.has_leader = True
+        await asyncio.sleep(10)
+        assert servers.statuses == [PASSING]
+        await asyncio.sleep(600)
+        assert servers.statuses == [CRITICAL]
+
+
+@in_virtual_time
+async def test_a_node_with_an_agent_is_not_checked() -> None:
+    async with running(servers := Servers(PORT, Check("db", "serfHealth", ""))):
+        await asyncio.sleep(10)
+    assert servers.statuses == [PASSING]
+
+
+@in_virtual_time
+async def test_the_time_until_a_removal_includes_that_before_the_runner_got_the_check() -> None:
+    servers = Servers(replace(PORT, status=CRITICAL, definition=replace(PORT.definition, deregister_critical_service_after_s=600)))
+    servers.age_ms = 570_000
+    async with running(servers):
+        await asyncio.sleep(29)
+        assert servers.store.services_on("db")
+        await asyncio.sleep(6)
+        assert not servers.store.services_on("db")
+
+
+@in_virtual_time
+async def test_a_check_that_is_left_out_is_a_trouble_and_removes_no_service() -> None:
+    servers = Servers(replace(PORT, status=CRITICAL, definition=replace(PORT.definition, deregister_critical_service_after_s=1)))
+    async with running(servers, max_checks=0):
+        await asyncio.sleep(10)
+        assert "runner_full" in [each.kind for each in troubles.present()]
+    assert servers.store.services_on("db")
