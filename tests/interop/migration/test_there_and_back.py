@@ -13,7 +13,7 @@ from tests.support.waiting import eventually
 from ...process.harness.http import Api
 from ..stack.agent import DNS, allow_dns, token_for
 from ..stack.isolation import isolated, own_folder
-from ..stack.programs import AGENT, NOMAD_RULES, VAULT_RULES, Nomad, Vault
+from ..stack.programs import AGENT, Nomad, Vault, recipe
 from .contenders import RULES, Counters, consul_locks, counting
 from .guide import Guide
 
@@ -37,8 +37,8 @@ def test_a_cluster_under_vault_and_nomad_moves_there_and_back(require: Callable[
         api.put("/v1/kv/locks/count", 0).raise_for_status()
         counters = running.enter_context(counting(narrow, AGENTS))
         holds = running.enter_context(consul_locks(narrow, AGENTS[:2], guide.folder))
-        vault = running.enter_context(Vault(token_for(api, "vault", VAULT_RULES)))
-        nomad = running.enter_context(Nomad(token_for(api, "nomad", NOMAD_RULES), identities=True))
+        vault = running.enter_context(Vault(token_for(api, "vault", recipe("vault").rules)))
+        nomad = running.enter_context(Nomad(token_for(api, "nomad", recipe("nomad").rules), identities=True))
         start_programs(vault, nomad, api.token)
         session = lock_bound_to_a_check(api)
         api.put("/v1/agent/service/maintenance/db?enable=true").raise_for_status()

@@ -7,10 +7,8 @@ finds nothing to change.
 from __future__ import annotations
 
 import json
-import os
 import re
 import shutil
-import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -23,10 +21,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from ..access.agents import ROOT, guarded_consul, guarded_rostra
+from .tools import TOOLS, run
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
-TOOLS = Path(os.environ.get("ROSTRA_PROVISIONING") or Path.home() / ".cache" / "rostra-provisioning")
 HERE = Path(__file__).parent
 OWN = re.compile(r"Hash|.*Index|.*Time|ID|AccessorID|SecretID|Links?")
 """Fields that differ by nature."""
@@ -48,12 +46,6 @@ def agents(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactor
 def public_key() -> str:
     """Of an issuer of credentials."""
     return ec.generate_private_key(ec.SECP256R1()).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
-
-
-def run(command: list[str], folder: Path, **environment: str) -> str:
-    done = subprocess.run(command, cwd=folder, env={**os.environ, **environment}, capture_output=True, text=True, timeout=200, check=False)
-    assert done.returncode == 0, f"{command[0]}: {done.stdout}{done.stderr}"
-    return done.stdout
 
 
 def records(address: str) -> dict[str, Any]:

@@ -1,18 +1,23 @@
-"""The agent below the programs: a server at the default ports. With ``STACK_AGENT=consul`` it is the real Consul, to check a test."""
+"""The agent below the programs, at the default ports: a client of a secure cluster, or a server without access control.
+
+With ``STACK_AGENT=consul`` that server is the real Consul, to check a test.
+"""
 
 from __future__ import annotations
 
 import json
 import os
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from typing import Final
 
 import pytest
 
 from tests.support.consul import agent_command
+from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
+from ...process.admission.granted import SecureCluster, secure_cluster
 from ...process.harness.http import Api
 from ...process.harness.names import Resolver
 from ...process.harness.program import Program, this_rostra
@@ -20,26 +25,38 @@ from ...process.harness.running import Running
 from .isolation import own_folder
 from .programs import AGENT, LIMIT_S
 
-MANAGEMENT: Final = "7d1c0a52-93b4-4f0e-8c55-1b6f0e2a9d41"
 DNS: Final = Resolver("127.0.0.1", 8600)
-with_and_without_acl: Final = pytest.mark.parametrize("has_acl", [False, True], ids=["open", "acl"])
+with_and_without_acl: Final = pytest.mark.parametrize("has_acl", [False, True], ids=["open", "secure"])
+
+
+def cluster_of_init() -> AbstractContextManager[SecureCluster]:
+    """Its client is at ``AGENT``."""
+    ports = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
+    return secure_cluster(own_folder() / "cluster", client_host="127.0.0.1", ports=ports)
 
 
 @contextmanager
-def running_agent(has_acl: bool, *, is_consul: bool = False) -> Iterator[Api]:
-    """Yields its API, which has the management token. With access control, a request without a token may do nothing."""
+def agent_for(program: str, has_acl: bool) -> Iterator[tuple[Api, str]]:
+    """Yields the agent's API, which may do everything, and the program's token from ``rostra grant``."""
+    if has_acl:
+        with cluster_of_init() as cluster:
+            yield cluster.client.api, cluster.grant(program).token
+    else:
+        with running_agent() as api:
+            yield api, ""
+
+
+@contextmanager
+def running_agent(*, is_consul: bool = False) -> Iterator[Api]:
+    """Yields the API of a server without access control."""
     folder = own_folder() / "agent"
     folder.mkdir()
-    tokens = {"master": MANAGEMENT, "agent": MANAGEMENT}
-    acl = {"acl": {"enabled": True, "default_policy": "deny", "tokens": tokens}} if has_acl else {}
-    (folder / "agent.json").write_text(json.dumps({"performance": {"raft_multiplier": 1}, **acl}))
+    (folder / "agent.json").write_text(json.dumps({"performance": {"raft_multiplier": 1}}))
     flags = ("-server", "-bootstrap", f"-data-dir={folder}/data", f"-config-file={folder}/agent.json")
     program = Program(["consul"]) if is_consul or os.environ.get("STACK_AGENT") == "consul" else this_rostra()
     process = Running(program, folder, agent_command(*flags, node="n1", program=()))
     try:
         with closing(Api(AGENT)) as api:
-            if has_acl:
-                api.act_for(MANAGEMENT)
             eventually(lambda: api.get("/v1/health/node/n1").json(), LIMIT_S, "the agent is registered")
             yield api
     except BaseException as error:
@@ -50,9 +67,7 @@ def running_agent(has_acl: bool, *, is_consul: bool = False) -> Iterator[Api]:
 
 
 def token_for(api: Api, name: str, rules: str) -> str:
-    """The secret of a new token with these rules. Empty without access control."""
-    if not api.token:
-        return ""
+    """The secret of a new token with these rules."""
     api.put("/v1/acl/policy", {"Name": name, "Rules": rules}).raise_for_status()
     return str(api.put("/v1/acl/token", {"Policies": [{"Name": name}]}).raise_for_status().json()["SecretID"])
 

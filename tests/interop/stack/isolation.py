@@ -73,8 +73,8 @@ def _run_inside(test_id: str, through: Sequence[str]) -> None:
 
 
 def _require_programs() -> None:
-    if not all((BINARIES / name).exists() for name in ("nomad", "vault", "traefik")):
-        pytest.skip(f"needs Nomad, Vault and Traefik: {Path(__file__).with_name('install')}")
+    if not all((BINARIES / name).exists() for name in ("nomad", "vault", "traefik", "prometheus", "tofu", "rabbitmq-server")):
+        pytest.skip(f"needs the programs of {Path(__file__).with_name('install')}")
 
 
 def require_namespaces(through: Sequence[str] = ()) -> None:

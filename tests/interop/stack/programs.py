@@ -1,4 +1,4 @@
-"""Nomad, Vault and Traefik in an ``@isolated`` test. Each can be stopped, and started again on the same data.
+"""The programs of ``./install`` in an ``@isolated`` test. Each can be stopped, and started again on the same data.
 
 Each is a context manager: it runs from ``start`` until the end of the block, and its log is added to whatever goes wrong there.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import os
 import pwd
+import re
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -16,12 +17,15 @@ from types import TracebackType
 from typing import Any, Final, Self
 
 import httpx
+import yaml
 
+from rostra.cli.programs import PLACEHOLDER, Recipe, recipe_of
+from rostra.client.settings import Agent
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from ...process.harness.http import PLAIN, Json
-from .isolation import BINARIES, own_folder
+from .isolation import BINARIES, ROOT, own_folder
 
 AGENT: Final = "127.0.0.1:8500"
 LIMIT_S: Final = 60.0
@@ -37,17 +41,18 @@ QUIET: Final = {
 WEB_JOB: Final = Path(__file__).with_name("web.nomad").read_text()
 """The service ``web``, with a check. It serves the value of the key ``colour``."""
 
-VAULT_RULES: Final = """
-key_prefix "vault/" { policy = "write" }
-service "vault" { policy = "write" }
-session_prefix "" { policy = "write" }
-agent_prefix "" { policy = "read" }
-"""
-NOMAD_RULES: Final = """
-agent_prefix "" { policy = "read" }
-node_prefix "" { policy = "write" }
-service_prefix "" { policy = "write" }
-"""
+
+def recipe(program: str, agent: str = AGENT, token: str = "") -> Recipe:
+    """What ``rostra grant -program`` prints, with this token."""
+    found = recipe_of(program, {}, Agent(agent, is_tls_asked_for=False))
+    return found._replace(settings=found.settings.replace(PLACEHOLDER, token))
+
+
+def from_guide(words: str) -> str:
+    """The one block of the guide to programs that has these words."""
+    blocks = re.findall(r"(?ms)^```\w+\n(.*?)^```", (ROOT / "docs/guides/operate/programs.md").read_text())
+    (found,) = (block for block in blocks if words in block)
+    return str(found)
 
 
 class Daemon:
@@ -92,10 +97,10 @@ class Daemon:
         assert done.returncode == 0, done.stdout + done.stderr
         return str(done.stdout)
 
-    def _launch(self, *arguments: str) -> None:
+    def _launch(self, *arguments: str, variables: Mapping[str, str] | None = None) -> None:
         assert self._process is None, f"{self.name} runs"
         with self.log.open("ab") as log:
-            self._process = subprocess.Popen([BINARIES / self._program, *arguments], stdout=log, stderr=log, **self._confined())
+            self._process = subprocess.Popen([BINARIES / self._program, *arguments], stdout=log, stderr=log, **self._confined(variables))
 
     def _write(self, name: str, text: str) -> str:
         path = self.folder / name
@@ -120,8 +125,9 @@ class Nomad(Daemon):
 
     def start(self, agent: str = AGENT) -> None:
         """Returns when the node takes jobs."""
-        identity = '{ aud = ["consul.io"], ttl = "1h" }'
-        identities = f"service_identity {identity}\ntask_identity {identity}" if self._identities else ""
+        consul = recipe("nomad", agent, self._token).settings
+        if not self._identities:
+            consul = re.sub(".*_identity.*", "", consul)
         # Without `options`, Nomad asks the metadata addresses of clouds, and Docker's socket.
         config = f"""
             name                 = "{self.name}"
@@ -137,11 +143,7 @@ class Nomad(Daemon):
             }}
             plugin "raw_exec" {{ config {{ enabled = true }} }}
             telemetry {{ prometheus_metrics = true }}
-            consul {{
-              address = "{agent}"
-              token   = "{self._token}"
-              {identities}
-            }}
+            {consul}
         """
         arguments = ("agent", "-config", self._write("nomad.hcl", config), "-data-dir", str(self.folder / "data"))
         is_new = not self.log.exists()
@@ -177,13 +179,13 @@ class Vault(Daemon):
 
     def start(self, agent: str = AGENT) -> None:
         """Returns when it answers. It is sealed then."""
-        consul = f'address = "{agent}", token = "{self._token}"'
+        storage, registration = recipe("vault", agent, self._token).settings.splitlines()
         config = f"""
             disable_mlock = true
             api_addr      = "http://{self.host}:8200"
             listener "tcp" {{ address = "{self.host}:8200", tls_disable = true }}
-            storage "consul" {{ {consul}, session_ttl = "10s", lock_wait_time = "3s" }}
-            service_registration "consul" {{ {consul} }}
+            {storage.removesuffix("}")}, session_ttl = "10s", lock_wait_time = "3s" }}
+            {registration}
         """
         self._launch("server", "-config", self._write("vault.hcl", config))
         eventually(lambda: self.call("GET", "/v1/sys/seal-status"), LIMIT_S, "Vault answers")
@@ -239,17 +241,13 @@ class Traefik(Daemon):
         self._token = token
 
     def start(self, agent: str = AGENT) -> None:
+        catalog = yaml.safe_load(recipe("traefik", agent, self._token).settings)["providers"]["consulCatalog"]
         config = {
             "global": {"checkNewVersion": False, "sendAnonymousUsage": False},
             "entryPoints": {"web": {"address": "127.0.0.1:8000"}},
             "providers": {
                 "providersThrottleDuration": "100ms",
-                "consulCatalog": {
-                    "endpoint": {"address": agent, "token": self._token},
-                    "watch": True,
-                    "exposedByDefault": False,
-                    "refreshInterval": "1h",
-                },
+                "consulCatalog": {**catalog, "refreshInterval": "1h"},
                 "consul": {"endpoints": [agent], "token": self._token},
             },
         }
@@ -258,3 +256,43 @@ class Traefik(Daemon):
 
     def ask(self, host: str, path: str = "/") -> httpx.Response:
         return self.http.get(path, headers={"Host": host})
+
+
+class Prometheus(Daemon):
+    """A server that scrapes every second."""
+
+    def __init__(self) -> None:
+        super().__init__("prometheus", "prometheus", "127.0.0.1:9090")
+
+    def start(self, settings: str) -> None:
+        config = self._write("prometheus.yml", f"global: {{scrape_interval: 1s}}\n{settings}")
+        self._launch(f"--config.file={config}", "--web.listen-address=127.0.0.1:9090")
+
+    def targets(self) -> Mapping[str, Json]:
+        """By the address that is scraped."""
+        return {each["labels"]["instance"]: each for each in self.call("GET", "/api/v1/targets")["data"]["activeTargets"]}
+
+
+class RabbitMQ(Daemon):
+    """A broker without listeners. All brokers share one host name, so each has its own Erlang name and port."""
+
+    def __init__(self, number: int) -> None:
+        self.host = f"127.0.0.{number}"
+        super().__init__("rabbitmq-server", f"rabbit{number}", self.host)
+        self._number = number
+
+    def start(self, settings: str) -> None:
+        config = f"{settings}\ncluster_formation.consul.svc_addr = {self.host}\nlisteners.tcp = none\n"
+        variables = {
+            "PATH": f"{BINARIES}:{os.defpath}",
+            "LANG": "C.UTF-8",
+            "RABBITMQ_NODENAME": f"{self.name}@localhost",
+            "RABBITMQ_DIST_PORT": str(25670 + self._number),
+            "RABBITMQ_CONFIG_FILE": self._write("rabbitmq.conf", config),
+            "RABBITMQ_ENABLED_PLUGINS_FILE": self._write("plugins", "[rabbitmq_peer_discovery_consul]."),
+            "RABBITMQ_MNESIA_BASE": str(self.folder / "data"),
+            "RABBITMQ_LOG_BASE": str(self.folder),
+            "RABBITMQ_LOGS": "-",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-setcookie test +S 1",
+        }
+        self._launch(variables=variables)

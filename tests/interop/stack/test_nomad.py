@@ -11,9 +11,9 @@ import pytest
 from tests.support.waiting import eventually
 
 from ...process.harness.http import Api, Json
-from .agent import DNS, MANAGEMENT, allow_dns, running_agent, token_for, with_and_without_acl
+from .agent import DNS, agent_for, with_and_without_acl
 from .isolation import isolated
-from .programs import LIMIT_S, NOMAD_RULES, WEB_JOB, Nomad
+from .programs import LIMIT_S, WEB_JOB, Nomad
 
 pytestmark = pytest.mark.process
 
@@ -43,20 +43,21 @@ job "db" {
 @with_and_without_acl
 @isolated
 def test_a_job_from_its_start_to_its_end(has_acl: bool) -> None:
-    with running_agent(has_acl) as api, Nomad(token_for(api, "nomad", NOMAD_RULES), identities=has_acl) as nomad:
-        allow_dns(api)
+    with agent_for("nomad", has_acl) as (api, token), Nomad(token, identities=has_acl) as nomad:
         api.put("/v1/kv/colour", "red").raise_for_status()
         nomad.start()
         if has_acl:
-            nomad.set_up_identities(MANAGEMENT)
-        check_attributes(nomad)
+            nomad.set_up_identities(api.token)
+        check_attributes(nomad, is_server=not has_acl)
 
         nomad.run(OUTSIDE_JOB)
         eventually(lambda: instances(api, "db") and nomad.allocations("db"), LIMIT_S, "the first job runs")
         before = registrations(nomad)
         nomad.run()
-        (first,) = wait_for(api, ["live"])
+        # Count before the task is healthy: on a busy machine, Nomad may restart it first, which registers it again.
+        eventually(lambda: api.get("/v1/health/checks/web").json(), LIMIT_S, "the check is registered")
         assert registrations(nomad) == before + 1, "only the new service is registered"
+        (first,) = wait_for(api, ["live"])
         nomad.call("DELETE", "/v1/job/db")
         assert DNS.addresses("web.service.consul") == ["127.0.0.1"]
         assert page_of(first) == '"red"'
@@ -77,10 +78,10 @@ def test_a_job_from_its_start_to_its_end(has_acl: bool) -> None:
         assert not warnings, "\n".join(warnings)
 
 
-def check_attributes(nomad: Nomad) -> None:
+def check_attributes(nomad: Nomad, *, is_server: bool) -> None:
     (node,) = nomad.call("GET", "/v1/nodes")
     attributes = nomad.call("GET", f"/v1/node/{node['ID']}")["Attributes"]
-    expected = {"datacenter": "dc1", "server": "true", "dns.port": "8600", "sku": "oss"}
+    expected = {"datacenter": "dc1", "server": str(is_server).lower(), "dns.port": "8600", "sku": "oss"}
     assert {name: attributes.get(f"consul.{name}") for name in expected} == expected
     assert {"consul.version", "consul.connect", "consul.grpc"} <= attributes.keys()
 

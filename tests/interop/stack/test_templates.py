@@ -72,7 +72,7 @@ tag: c
 def test_keys_nodes_and_services_are_rendered_and_followed(program: str) -> None:
     if program == "consul" and shutil.which("consul") is None:
         pytest.skip("needs consul")
-    with running_agent(False, is_consul=program == "consul") as api, Vault() as vault, Templates() as templates:
+    with running_agent(is_consul=program == "consul") as api, Vault() as vault, Templates() as templates:
         write(api, {"colour": "red", "db/host": "db", "db/port": "5432"})
         register(api, "a", "127.0.1.1", "blue")
         register(api, "b", "127.0.1.2", "green")

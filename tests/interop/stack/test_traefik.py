@@ -9,17 +9,12 @@ import pytest
 from tests.support.waiting import eventually
 
 from ...process.harness.http import Api
-from .agent import running_agent, token_for, with_and_without_acl
+from .agent import agent_for, with_and_without_acl
 from .isolation import isolated
 from .programs import AGENT, LIMIT_S, Traefik
 
 pytestmark = pytest.mark.process
 
-RULES = """
-service_prefix "" { policy = "read" }
-node_prefix "" { policy = "read" }
-key_prefix "traefik" { policy = "read" }
-"""
 PATH = "/v1/status/leader"
 """The agent itself is the backend of every route."""
 
@@ -27,7 +22,7 @@ PATH = "/v1/status/leader"
 @with_and_without_acl
 @isolated
 def test_routes_follow_services_checks_and_keys(has_acl: bool) -> None:
-    with running_agent(has_acl) as api, Traefik(token_for(api, "traefik", RULES)) as traefik:
+    with agent_for("traefik", has_acl) as (api, token), Traefik(token) as traefik:
 
         def wait_for(host: str, status: int) -> None:
             eventually(lambda: traefik.ask(host, PATH).status_code == status, LIMIT_S, f"{host} gets {status}")

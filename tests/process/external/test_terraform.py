@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.provisioning.test_provisioning import TOOLS, run
+from tests.interop.provisioning.tools import TOOLS, run
 from tests.support.waiting import eventually
 
 from ..harness.deployment import six_processes

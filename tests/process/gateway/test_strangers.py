@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import threading
 from collections.abc import Iterator
@@ -11,15 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import consul
-import httpx
 import pytest
 
-from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 from ..conftest import Start
 from ..harness.deployment import HOST, Deployment
-from ..harness.http import PLAIN
 
 pytestmark = pytest.mark.process
 
@@ -144,53 +140,3 @@ def register_targets(node: Deployment) -> None:
     for name in TARGETS:
         body = {"Name": "metered", "ID": name, "Address": HOST, "Port": node.ports.http, "Tags": ["blue"], "Meta": {"team": "a"}}
         assert node.api.put("/v1/agent/service/register", body).status_code == 200
-
-
-def finds_by_consul() -> bool:
-    """Whether there is a Prometheus, built with this kind of discovery: Debian's is not."""
-    if shutil.which("prometheus") is None or shutil.which("promtool") is None:
-        return False
-    text = "scrape_configs: [{job_name: x, consul_sd_configs: [{server: '127.0.0.1:1'}]}]"
-    check = ["promtool", "check", "config", "--syntax-only", "/dev/stdin"]
-    return subprocess.run(check, input=text.encode(), capture_output=True, check=False).returncode == 0
-
-
-@pytest.mark.skipif(not finds_by_consul(), reason="needs a prometheus with consul_sd_configs on PATH")
-def test_prometheus_finds_and_scrapes_what_is_registered_here(start_dev: Start, tmp_path: Path) -> None:
-    node = start_dev()
-    register_targets(node)
-    configuration = tmp_path / "prometheus.yml"
-    configuration.write_text(f"""
-        global: {{scrape_interval: 1s, scrape_timeout: 1s}}
-        scrape_configs:
-        - job_name: found
-          metrics_path: /v1/agent/metrics
-          params: {{format: [prometheus]}}
-          consul_sd_configs:
-          - {{server: "{node.http_address}", services: [metered], refresh_interval: 1s}}
-          relabel_configs:
-          - {{source_labels: [__meta_consul_service_id], target_label: id}}
-          - {{source_labels: [__meta_consul_tags], target_label: tags}}
-          - {{source_labels: [__meta_consul_service_metadata_team], target_label: team}}
-          - {{source_labels: [__meta_consul_node], target_label: node}}
-          - {{source_labels: [__meta_consul_health], target_label: health}}
-    """)
-    address = f"{HOST}:{free_port()}"
-    flags = [f"--config.file={configuration}", f"--storage.tsdb.path={tmp_path / 'data'}", f"--web.listen-address={address}"]
-    with (tmp_path / "log").open("wb") as log, subprocess.Popen(["prometheus", *flags], stdout=log, stderr=log) as process:
-        try:
-
-            def targets() -> list[Any]:
-                found: list[Any] = httpx.get(f"http://{address}/api/v1/targets", **PLAIN).json()["data"]["activeTargets"]
-                return found
-
-            eventually(lambda: [each["health"] for each in targets()] == ["up", "up"], 60, "two targets are up")
-            labels = sorted((each["labels"] for each in targets()), key=lambda each: str(each["id"]))
-            assert [each["id"] for each in labels] == list(TARGETS)
-            assert {(each["tags"], each["team"], each["node"], each["health"]) for each in labels} == {
-                (",blue,", "a", node.node, "passing")
-            }
-            assert node.api.put("/v1/agent/service/deregister/w1").status_code == 200
-            eventually(lambda: [each["labels"]["id"] for each in targets()] == ["w2"], 30, "the target is gone")
-        finally:
-            process.kill()

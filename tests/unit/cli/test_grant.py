@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -82,3 +83,16 @@ def test_a_dry_run_prints_valid_rules_for_each_listed_program(rostra: Rostra, ag
         assert read_rules(rules)
         assert ("session_prefix" in rules) == ("other programs' locks" in rules)
     assert (agent.requests, list(tmp_path.iterdir())) == ([], [])
+
+
+def test_the_guide_shows_the_settings_that_are_printed(rostra: Rostra, agent: FakeAgent) -> None:
+    agent.answers = {
+        "GET /v1/acl/policies": [],
+        "PUT /v1/acl/policy": {"ID": "p"},
+        "PUT /v1/acl/token": {"AccessorID": "a", "SecretID": "s"},
+    }
+    guide = (Path(__file__).parents[3] / "docs/guides/operate/programs.md").read_text()
+    recipes = re.findall(r"admin.env\nrostra (grant .*)\n```\n\n```\w+\n([^`]+)```", guide)
+    assert len(recipes) >= 7
+    for command, settings in recipes:
+        assert rostra(*command.split()).out.endswith(f"\n\n{settings}")
