@@ -501,22 +501,28 @@ class AclInvitation(_message.Message):
     FOR_SERVERS_FIELD_NUMBER: _builtins.int
     MAX_USES_FIELD_NUMBER: _builtins.int
     USES_FIELD_NUMBER: _builtins.int
+    POLICIES_FIELD_NUMBER: _builtins.int
     for_servers: _builtins.bool
     """It admits servers. Unset: clients."""
     max_uses: _builtins.int
     """How many machines it admits; 0: any number."""
     uses: _builtins.int
     """How many it has admitted."""
+    @_builtins.property
+    def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
+        """The policies that each admitted node gets on its own token. They give the invitation itself no right. Needs level 5."""
+
     def __init__(
         self,
         *,
         for_servers: _builtins.bool = ...,
         max_uses: _builtins.int = ...,
         uses: _builtins.int = ...,
+        policies: _abc.Iterable[Global___AclLink] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_servers", b"for_servers", "max_uses", b"max_uses", "uses", b"uses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_servers", b"for_servers", "max_uses", b"max_uses", "policies", b"policies", "uses", b"uses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -949,6 +955,7 @@ class CreateInvitationRequest(_message.Message):
     MAX_USES_FIELD_NUMBER: _builtins.int
     TTL_NS_FIELD_NUMBER: _builtins.int
     NEVER_EXPIRES_FIELD_NUMBER: _builtins.int
+    POLICIES_FIELD_NUMBER: _builtins.int
     for_servers: _builtins.bool
     """It admits servers. Unset: clients."""
     max_uses: _builtins.int
@@ -961,6 +968,12 @@ class CreateInvitationRequest(_message.Message):
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
 
+    @_builtins.property
+    def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
+        """Policies for the admitted nodes: at most 16, with rules only for services. A server before version 0.5 ignores them, so check the
+        invitation in the answer.
+        """
+
     def __init__(
         self,
         *,
@@ -969,10 +982,11 @@ class CreateInvitationRequest(_message.Message):
         max_uses: _builtins.int = ...,
         ttl_ns: _builtins.int = ...,
         never_expires: _builtins.bool = ...,
+        policies: _abc.Iterable[Global___AclLink] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_servers", b"for_servers", "header", b"header", "max_uses", b"max_uses", "never_expires", b"never_expires", "ttl_ns", b"ttl_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_servers", b"for_servers", "header", b"header", "max_uses", b"max_uses", "never_expires", b"never_expires", "policies", b"policies", "ttl_ns", b"ttl_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1046,8 +1060,11 @@ class ListAdmittedNodesResponse(_message.Message):
 
     NODES_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    LISTS_POLICIES_FIELD_NUMBER: _builtins.int
     next: _builtins.str
     """With "paged": where the next page begins. Empty: this is the last one."""
+    lists_policies: _builtins.bool
+    """Whether the nodes have their policies. Unset before version 0.5."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AdmittedNode]:
         """In order of name."""
@@ -1057,10 +1074,11 @@ class ListAdmittedNodesResponse(_message.Message):
         *,
         nodes: _abc.Iterable[Global___AdmittedNode] | None = ...,
         next: _builtins.str = ...,
+        lists_policies: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["next", b"next", "nodes", b"nodes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lists_policies", b"lists_policies", "next", b"next", "nodes", b"nodes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1078,6 +1096,7 @@ class AdmittedNode(_message.Message):
     RENEWED_NS_FIELD_NUMBER: _builtins.int
     INVITATION_ID_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
+    POLICIES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The node name."""
     is_server: _builtins.bool
@@ -1092,6 +1111,10 @@ class AdmittedNode(_message.Message):
     """Its status in gossip: alive, leaving, left or failed. absent: gossip does not list it. unverified: the member lacks the ID or the
     address of the node in the catalog. unknown: the server cannot ask its gossip.
     """
+    @_builtins.property
+    def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
+        """The policies of its own token."""
+
     def __init__(
         self,
         *,
@@ -1101,14 +1124,73 @@ class AdmittedNode(_message.Message):
         renewed_ns: _builtins.int = ...,
         invitation_id: _builtins.str = ...,
         state: _builtins.str = ...,
+        policies: _abc.Iterable[Global___AclLink] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "invitation_id", b"invitation_id", "is_server", b"is_server", "name", b"name", "renewed_ns", b"renewed_ns", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "invitation_id", b"invitation_id", "is_server", b"is_server", "name", b"name", "policies", b"policies", "renewed_ns", b"renewed_ns", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AdmittedNode: _TypeAlias = AdmittedNode  # noqa: Y015
+
+@_typing.final
+class SetNodePoliciesRequest(_message.Message):
+    """SetNodePoliciesRequest names an admitted node and its new policies."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    POLICIES_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The node name, in any case."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Header."""
+
+    @_builtins.property
+    def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
+        """At most 16, with rules only for services. Empty: the node has none afterwards."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        name: _builtins.str = ...,
+        policies: _abc.Iterable[Global___AclLink] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "name", b"name", "policies", b"policies"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetNodePoliciesRequest: _TypeAlias = SetNodePoliciesRequest  # noqa: Y015
+
+@_typing.final
+class SetNodePoliciesResponse(_message.Message):
+    """SetNodePoliciesResponse has the changed node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def node(self) -> Global___AdmittedNode:
+        """As in a list."""
+
+    def __init__(
+        self,
+        *,
+        node: Global___AdmittedNode | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetNodePoliciesResponse: _TypeAlias = SetNodePoliciesResponse  # noqa: Y015
 
 @_typing.final
 class RemoveAdmittedNodeRequest(_message.Message):

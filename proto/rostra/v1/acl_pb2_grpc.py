@@ -75,6 +75,11 @@ class AclServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesResponse.FromString,
                 _registered_method=True)
+        self.SetNodePolicies = channel.unary_unary(
+                '/rostra.v1.AclService/SetNodePolicies',
+                request_serializer=rostra_dot_v1_dot_acl__pb2.SetNodePoliciesRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_acl__pb2.SetNodePoliciesResponse.FromString,
+                _registered_method=True)
         self.RemoveAdmittedNode = channel.unary_unary(
                 '/rostra.v1.AclService/RemoveAdmittedNode',
                 request_serializer=rostra_dot_v1_dot_acl__pb2.RemoveAdmittedNodeRequest.SerializeToString,
@@ -179,6 +184,13 @@ class AclServiceServicer(object):
 
     def ListAdmittedNodes(self, request, context):
         """ListAdmittedNodes returns the nodes of a cluster that admits them, in order of name.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetNodePolicies(self, request, context):
+        """SetNodePolicies replaces the policies of an admitted node's own token. It fails with NOT_FOUND for any other name. Since version 0.5.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -295,6 +307,11 @@ def add_AclServiceServicer_to_server(servicer, server):
                     servicer.ListAdmittedNodes,
                     request_deserializer=rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesResponse.SerializeToString,
+            ),
+            'SetNodePolicies': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetNodePolicies,
+                    request_deserializer=rostra_dot_v1_dot_acl__pb2.SetNodePoliciesRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_acl__pb2.SetNodePoliciesResponse.SerializeToString,
             ),
             'RemoveAdmittedNode': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveAdmittedNode,
@@ -537,6 +554,33 @@ class AclService(object):
             '/rostra.v1.AclService/ListAdmittedNodes',
             rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesRequest.SerializeToString,
             rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetNodePolicies(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AclService/SetNodePolicies',
+            rostra_dot_v1_dot_acl__pb2.SetNodePoliciesRequest.SerializeToString,
+            rostra_dot_v1_dot_acl__pb2.SetNodePoliciesResponse.FromString,
             options,
             channel_credentials,
             insecure,

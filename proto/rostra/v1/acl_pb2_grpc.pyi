@@ -55,6 +55,8 @@ class AclServiceStub:
     """
     ListAdmittedNodes: _grpc.UnaryUnaryMultiCallable[_acl_pb2.ListAdmittedNodesRequest, _acl_pb2.ListAdmittedNodesResponse]
     """ListAdmittedNodes returns the nodes of a cluster that admits them, in order of name."""
+    SetNodePolicies: _grpc.UnaryUnaryMultiCallable[_acl_pb2.SetNodePoliciesRequest, _acl_pb2.SetNodePoliciesResponse]
+    """SetNodePolicies replaces the policies of an admitted node's own token. It fails with NOT_FOUND for any other name. Since version 0.5."""
     RemoveAdmittedNode: _grpc.UnaryUnaryMultiCallable[_acl_pb2.RemoveAdmittedNodeRequest, _acl_pb2.RemoveAdmittedNodeResponse]
     """RemoveAdmittedNode takes a node out of Raft, the catalog and gossip, and deletes its token. It may be repeated. It fails with NOT_FOUND
     if neither a record nor a member of gossip has the name. It changes nothing if the other servers would have no quorum.
@@ -111,6 +113,8 @@ class AclServiceAsyncStub(AclServiceStub):
     """
     ListAdmittedNodes: _aio.UnaryUnaryMultiCallable[_acl_pb2.ListAdmittedNodesRequest, _acl_pb2.ListAdmittedNodesResponse]  # type: ignore[assignment]
     """ListAdmittedNodes returns the nodes of a cluster that admits them, in order of name."""
+    SetNodePolicies: _aio.UnaryUnaryMultiCallable[_acl_pb2.SetNodePoliciesRequest, _acl_pb2.SetNodePoliciesResponse]  # type: ignore[assignment]
+    """SetNodePolicies replaces the policies of an admitted node's own token. It fails with NOT_FOUND for any other name. Since version 0.5."""
     RemoveAdmittedNode: _aio.UnaryUnaryMultiCallable[_acl_pb2.RemoveAdmittedNodeRequest, _acl_pb2.RemoveAdmittedNodeResponse]  # type: ignore[assignment]
     """RemoveAdmittedNode takes a node out of Raft, the catalog and gossip, and deletes its token. It may be repeated. It fails with NOT_FOUND
     if neither a record nor a member of gossip has the name. It changes nothing if the other servers would have no quorum.
@@ -206,6 +210,14 @@ class AclServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_acl_pb2.ListAdmittedNodesResponse, _abc.Awaitable[_acl_pb2.ListAdmittedNodesResponse]]:
         """ListAdmittedNodes returns the nodes of a cluster that admits them, in order of name."""
+
+    @_abc_1.abstractmethod
+    def SetNodePolicies(
+        self,
+        request: _acl_pb2.SetNodePoliciesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_acl_pb2.SetNodePoliciesResponse, _abc.Awaitable[_acl_pb2.SetNodePoliciesResponse]]:
+        """SetNodePolicies replaces the policies of an admitted node's own token. It fails with NOT_FOUND for any other name. Since version 0.5."""
 
     @_abc_1.abstractmethod
     def RemoveAdmittedNode(

@@ -38,4 +38,7 @@ def _advice(state: LocalState, entry: Service | Check, setting: str) -> str:
         return "Register it again with a token that may write it."
     if state.token(entry):
         return f"It has a token of its own. Give that token the right, or change or remove {setting}."
-    return f"Set {setting}, or acl.tokens.config_file_service_registration, to a token with that right."
+    advice = f"Set {setting}, or acl.tokens.config_file_service_registration, to a token with that right."
+    if isinstance(entry, Check) and not entry.service_id:
+        return advice
+    return f"{advice} Or, in a cluster of rostra init, run: rostra node grant {state.node.name} -policy POLICY"

@@ -1,4 +1,4 @@
-"""The three rules. Each function returns what contradicts its rule, or an empty text."""
+"""The four rules. Each function returns what contradicts its rule, or an empty text."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from rostra.common.model.members import MemberStatus
 RETURNS = "an honest node does not return"
 GAINS = "a removed machine gains something"
 RECOVERS = "the recipe for a total loss does not bring this cluster back"
+GRANTS = "a client has other policies than the operator gave it"
 COMMAND = "a command of the guides fails"
 BUG = "the product raises an unexpected error"
 
@@ -92,3 +93,10 @@ def not_recovered(present, recovered):
     """Rule 3: whenever ``backups`` passes, the recipe for a total loss brings back the present members and secrets. The arguments are
     results of ``essentials``."""
     return ", ".join(what for what in present if present[what] != recovered[what])
+
+
+def wrong_policies(name, given, access):
+    """Rule 4: a client has exactly the policies of its invitation or of the last ``node grant``, without those that were deleted."""
+    record = access.member(name)
+    found = {policy.name for link in record.policies if (policy := access.policies.get(link.id))} if record else given
+    return "" if found == given else f"{name} has {sorted(found)}, not {sorted(given)}"

@@ -23,7 +23,9 @@ def draw(seed):
         spare = own_servers if len(own_servers) > 1 and not set(away) & set(SERVERS) else []
         clients = [each for each in known if each in CLIENTS]
         choices = {
-            "invite": (2, ["client", "server"]),
+            "invite": (3, ["client", "server", "policy", "policy"]),
+            "grant": (1.5, clients),
+            "delete-policy": (1.5, [""] if any(each.startswith(("grant", "invite policy")) for each in commands) else []),
             "revoke": (1, [""]),
             "export": (1, [""]),
             "admit": (3, [each for each in (*SERVERS, *CLIENTS) if each not in known]),

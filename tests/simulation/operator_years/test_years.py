@@ -1,4 +1,4 @@
-"""An operator's years keep the three rules. ``ROSTRA_YEARS_SEEDS=FIRST:END`` chooses other seeds for the long test."""
+"""An operator's years keep the four rules. ``ROSTRA_YEARS_SEEDS=FIRST:END`` chooses other seeds for the long test."""
 
 from __future__ import annotations
 
@@ -22,6 +22,8 @@ REGRESSIONS = [
     "begin 1, off c1, rotate authority, invite client",
     "begin 1, remove c1, wait 40, init-again",
     "begin 1, off c1, admit c2, rotate authority, rotate gossip-key, admit s2, lose-all rejoin",
+    "begin 1, save, invite policy, restore first, admit c2, grant c1, lose-all removed",
+    "begin 1, invite policy, save, delete-policy, restore first, grant c1, lose-disk c1",
 ]
 """Sequences that have broken a rule, with a fault of an earlier version or a planted one."""
 

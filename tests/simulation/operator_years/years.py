@@ -6,6 +6,7 @@ The servers are ``s1`` to ``s3``, and the clients ``c1`` to ``c3``. A machine th
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import re
@@ -19,7 +20,21 @@ from rostra.errors import RostraError
 
 from . import product
 from .outcasts import Outcast
-from .rules import BUG, COMMAND, GAINS, RECOVERS, RETURNS, Broken, essentials, gain_of, not_back, not_recovered, require
+from .rules import (
+    BUG,
+    COMMAND,
+    GAINS,
+    GRANTS,
+    RECOVERS,
+    RETURNS,
+    Broken,
+    essentials,
+    gain_of,
+    not_back,
+    not_recovered,
+    require,
+    wrong_policies,
+)
 from .site import Machine
 
 SERVERS = ("s1", "s2", "s3")
@@ -51,12 +66,18 @@ class Years:
         """The files of ``save``."""
         self._saved_key = b""
         """A key that a total loss must not lose."""
+        self._policies = []
+        """The names of the policies that the operator has created and not deleted."""
+        self._numbers = itertools.count()
+        self._given = {}
+        """The name of a policy or None, by machine and by the text of an invitation."""
 
     def do(self, command):
         """Raises ``Broken``."""
         self.site.say(f"===== {command}")
         verb, *arguments = command.removesuffix(IN_A_HURRY).split()
         getattr(self, verb.replace("-", "_"))(*arguments)
+        self.check_policies()
         self.check_backups()
         if not command.endswith(IN_A_HURRY):
             before = self.site.clock.time()
@@ -85,11 +106,25 @@ class Years:
         self.settle(needs_leader=True)
 
     def invite(self, kind):
-        """From now on, the machines of this kind have an invitation that expires after a year."""
+        """From now on, the machines of this kind have an invitation that expires after a year. ``policy``: clients, with a new one."""
         if self._choose_desk():
-            text = self._rostra("invite", "-ttl", "8760h", *(["-server"] if kind == "server" else []))
+            policy = self._new_policy() if kind == "policy" else None
+            text = self._rostra("invite", "-ttl", "8760h", *{"client": [], "server": ["-server"], "policy": ["-policy", policy]}[kind])
+            self._given[text] = policy
             self._files["server.invite" if kind == "server" else "invite"] = text
             self._hand_out()
+
+    def grant(self, name):
+        """Gives the client a new policy, or takes away the one that it has."""
+        if name in self.machines and self._choose_desk():
+            policy = self._given[self.machines[name]] = None if self._given[self.machines[name]] else self._new_policy()
+            self._rostra("node", "grant", name, *(["-policy", policy] if policy else ["-no-policy"]))
+
+    def delete_policy(self):
+        """Deletes the newest policy. No backup follows that by itself, so the operator saves one."""
+        if self._policies and self._choose_desk():
+            self._rostra("acl", "policy", "delete", "-name", self._policies.pop())
+            self.save()
 
     def revoke(self):
         """Revokes all invitations."""
@@ -298,7 +333,17 @@ class Years:
             raise Broken(RECOVERS, f"backups passes, but {name} differs in {changed}")
         return ""
 
+    def check_policies(self):
+        """Rule 4."""
+        for name, machine in self.machines.items() if self._leader else ():
+            require(GRANTS, wrong_policies(name, {self._given[machine]} & set(self._policies), self._leader.state.access))
+
     # The operator's routine
+
+    def _new_policy(self):
+        self._policies.append(name := f"web-{next(self._numbers)}")
+        self._rostra("acl", "policy", "create", "-name", name, "-rules", f'service "{name}" {{ policy = "write" }}')
+        return name
 
     @property
     def _servers(self):
@@ -406,6 +451,7 @@ class Years:
         machine.folder.mkdir()
         self._hand_out()
         file = machine.folder / self._file_for(name)
+        self._given[machine] = self._given.get(self._files[file.name])
         entry = ("-init-from", str(file), "-bootstrap-expect", expect) if file.name == "cluster.json" else ("-invite-file", str(file))
         machine.arguments = [*self._common_arguments(machine), *(begin or entry)]
         if name in SERVERS:

@@ -24,6 +24,7 @@ from rostra.catalog.acl.primary import PrimaryWrites, as_forwarded, in_primary
 from rostra.catalog.acl.writes import AccessWriter, describe_login
 from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.admission.members import Members
+from rostra.catalog.admission.node_policies import checked_links, widening_warnings
 from rostra.catalog.core.request_ids import claimed_id
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.access_control import AccessSettings
@@ -62,7 +63,9 @@ from rostra.common.model.proto_access import (
     access_kind_from_proto,
     access_record_from_proto,
     access_record_to_proto,
+    admitted_node_to_proto,
     expansion_to_proto,
+    links_from_proto,
     policy_to_proto,
     role_to_proto,
     token_to_proto,
@@ -175,7 +178,11 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         await self._require(Level.WRITE, request.header)
         if self._admissions is None:
             raise Conflict("this cluster has no invitations: only a secure cluster has them (rostra init)")
-        terms, ttl_ns = Invitation(request.for_servers, request.max_uses), None if request.never_expires else request.ttl_ns
+        if request.policies:
+            await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
+        policies = await checked_links(self._tables, links_from_proto(request.policies))
+        terms = Invitation(request.for_servers, request.max_uses, policies=policies)
+        ttl_ns = None if request.never_expires else request.ttl_ns
         written = await self._write(self._admissions.new_invitation(terms, ttl_ns), request.header)
         assert isinstance(written, Token), "an invitation is a token"
         return acl_pb2.CreateInvitationResponse(
@@ -185,11 +192,18 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def ListAdmittedNodes(self, request: acl_pb2.ListAdmittedNodesRequest, context: Any) -> acl_pb2.ListAdmittedNodesResponse:
         await self._require(Level.READ, request.header)
-        answer, page = acl_pb2.ListAdmittedNodesResponse(), NamedPage(request, "admitted", max_bytes=RAISED_BYTES)
+        answer, page = acl_pb2.ListAdmittedNodesResponse(lists_policies=True), NamedPage(request, "admitted", max_bytes=RAISED_BYTES)
         listed = (await self._fresh_members(request.header)).listed(page.after[0])
-        await page.fill(answer.nodes, listed, lambda node: acl_pb2.AdmittedNode(**asdict(node)))
+        await page.fill(answer.nodes, listed, admitted_node_to_proto)
         answer.next = page.next
         return answer
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def SetNodePolicies(self, request: acl_pb2.SetNodePoliciesRequest, context: Any) -> acl_pb2.SetNodePoliciesResponse:
+        caller = await self._require(Level.WRITE, request.header)
+        members = await self._fresh_members(request.header)
+        node = await members.set_policies(request.name, links_from_proto(request.policies), client_author(caller.accessor_id))
+        return acl_pb2.SetNodePoliciesResponse(node=admitted_node_to_proto(node))
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def RemoveAdmittedNode(self, request: acl_pb2.RemoveAdmittedNodeRequest, context: Any) -> acl_pb2.RemoveAdmittedNodeResponse:
@@ -346,7 +360,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         match record:
             case Policy():
                 read_only.check_policy(self._tables, record)
-                return await asyncio.to_thread(self._settings.check_rules, record.rules)  # the longest take half a second
+                warnings = await asyncio.to_thread(self._settings.check_rules, record.rules)  # the longest take half a second
+                return warnings if self._members is None else [*warnings, *await widening_warnings(self._tables, record)]
             case AuthMethod():
                 check_access_record(record)
                 return await self._logins.check(record)

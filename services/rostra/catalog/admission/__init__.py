@@ -4,6 +4,7 @@
 ``invitations`` which invitations belong to the files of ``rostra init``, and which are outdated
 ``holders``     finds all that can get a new secret
 ``members``     lists the admitted nodes, and removes one
+``node_policies``  which policies a node's own token may get
 ``roll_call``   the leader ends silent records, and deregisters the nodes that have none
 ``leases``      the records of servers whose engine keeps no list of absent members
 ``reports``     records that a member has reported

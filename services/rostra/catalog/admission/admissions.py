@@ -33,6 +33,7 @@ from rostra.common.model.access import (
     RESERVED,
     AdmitNode,
     Invitation,
+    Link,
     Membership,
     NodeIdentity,
     NoteMember,
@@ -174,7 +175,9 @@ class Admissions:
         self.servers()  # without gossip, it is unknown who is alive
         with acting_for(secret or node_secret), self._parts.audit.record(Change("admit", "node", node, node_accessor(node))) as recording:
             invited, terms = self._invitation(secret, expires_s)
-            token = self._token(node, node_secret, BY_INVITATION + invited, Membership(terms.for_servers, invited, key, host))
+            token = self._token(
+                node, node_secret, BY_INVITATION + invited, Membership(terms.for_servers, invited, key, host), terms.policies
+            )
             old = self._store.access.tokens.get(token.accessor_id)
             is_own = old is not None and digest(old.secret_id) == digest(node_secret)
             if old is not None and is_own and old.description == token.description:
@@ -252,12 +255,19 @@ class Admissions:
         own = replace(known, is_server=True, key=known.key or settings.own_key, address=known.address or identity.address)
         return NoteMember(old.accessor_id, old.create_index, own)
 
-    def _token(self, node: str, secret: str, means: str, membership: Membership) -> Token:
-        """A membership needs level 4. The log has that level once it has the secrets, and never loses it."""
+    def _token(self, node: str, secret: str, means: str, membership: Membership, policies: Sequence[Link] = ()) -> Token:
+        """A membership needs level 4. The log has that level once it has the secrets, and never loses it.
+
+        Without ``policies``, a server keeps those of the server that it replaces. A client inherits none: its invitation would then give
+        more than it says."""
+        access = self._store.access
+        if not policies and membership.is_server and (old := access.member(node)) and is_admitted_server(self._store, node):
+            policies = old.policies
         return Token(
             node_accessor(node),
             secret,
             f"node {node}, {means}",
+            policies=tuple(link for link in policies if link.id in access.policies),
             node_identities=(NodeIdentity(node, self._parts.identity.datacenter),),
             templated_policies=(TemplatedPolicy(DNS),),
             is_local=True,

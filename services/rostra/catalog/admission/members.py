@@ -1,24 +1,28 @@
-"""Lists the admitted nodes, and removes one (docs/design/admission.md#members)."""
+"""Lists the admitted nodes, changes their policies, and removes one (docs/design/admission.md#members)."""
 
 from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NoReturn
 
+from msgspec.structs import replace
+
 from rostra.catalog import metrics
 from rostra.catalog.admission.invitations import invitation_of_files
+from rostra.catalog.admission.node_policies import checked_links
 from rostra.catalog.cluster.admitted import fits, is_admitted_server, membership_of
 from rostra.catalog.cluster.autopilot import is_lost
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.serving.access_reads import shown
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import member_name
 from rostra.catalog.store.store import Store, fold
-from rostra.common.model.access import AccessKind, Membership, RemoveAccess, Token
-from rostra.common.model.admission import AdmittedNode, NodeRemoval
+from rostra.common.model.access import AccessKind, AdmittedNode, Link, Membership, RemoveAccess, SetAccess, Token
+from rostra.common.model.admission import NodeRemoval
 from rostra.common.model.authors import Author
 from rostra.common.model.catalog import CONSUL_SERVICE, Deregistration
 from rostra.common.model.members import MemberStatus
@@ -43,6 +47,16 @@ class Members:
         while after := next(self._store.access.tokens.members.irange(after, inclusive=(False, True)), ""):
             if (record := self._store.access.member(after)) is not None:
                 yield after, self._shown(record)
+
+    async def set_policies(self, name: str, wanted: Sequence[Link], author: Author) -> AdmittedNode:
+        """Replaces the policies of the node's token. The command has the token's secret, so it fails if another machine has taken the name
+        meanwhile."""
+        policies = await checked_links(self._store.access, wanted)
+        if (record := self._store.access.member(name)) is None:
+            raise NotFound("no admitted node has this name; rostra node list shows the names")
+        changed = replace(record, policies=policies, roles=tuple(link for link in record.roles if link.id in self._store.access.roles))
+        await self._write(SetAccess(replace(changed, membership=None)), author)  # the state machine keeps the stored membership
+        return self._shown(changed)
 
     async def remove(self, name: str, *, revokes: bool, author: Author) -> NodeRemoval:
         """Each step may be repeated. The record goes after Raft and the invitation, because the machine could return through either."""
@@ -85,7 +99,7 @@ class Members:
     def _store(self) -> Store:
         return self._parts.driver.state.store
 
-    async def _write(self, command: RemoveAccess | Deregistration, author: Author) -> None:
+    async def _write(self, command: SetAccess | RemoveAccess | Deregistration, author: Author) -> None:
         with self._parts.audit.record(command) as recording:
             recording.outcome = CommandOutcome(await self._parts.writes.write(command, author=author))
 
@@ -105,7 +119,8 @@ class Members:
         name, known = member_name(record), membership_of(self._store, record)
         node = self._store.nodes.get(fold(name))
         address = known.address if node is None else node.address
-        return AdmittedNode(name, known.is_server, address, known.renewed_ns, known.invitation_id, self._state(name))
+        policies = shown(self._store.access, record).policies
+        return AdmittedNode(name, known.is_server, address, known.renewed_ns, known.invitation_id, self._state(name), policies)
 
     def _state(self, name: str) -> str:
         if not self._tracker.is_current:

@@ -191,6 +191,7 @@ def _keep_tokens(saved: AccessTables, now: AccessTables, staying: Mapping[str, T
     _put_named(saved.roles, roles, moment)
     holders: list[Token | Role] = [*staying.values(), *roles.values()]
     linked = {link.id.lower() for holder in holders for link in holder.policies}
+    linked |= {link.id.lower() for token in staying.values() for link in token.offered_policies}
     _put_named(saved.policies, {key: policy for key, policy in now.policies.items() if key in linked or key.startswith(RESERVED)}, moment)
 
 
@@ -199,6 +200,9 @@ def _without_dead_links(record: Linking, now: AccessTables, moment: Moment) -> L
     living = replace(record, policies=tuple(link for link in record.policies if link.id.lower() in now.policies))
     if isinstance(living, Token):
         living = replace(living, roles=tuple(link for link in living.roles if link.id.lower() in now.roles))
+        if living.invitation is not None:
+            offered = tuple(link for link in living.offered_policies if link.id.lower() in now.policies)
+            living = replace(living, invitation=replace(living.invitation, policies=offered))
     return record if living == record else replace(living, modify_index=moment.index)
 
 

@@ -77,7 +77,10 @@ def shown(tables: AccessTables, record: A) -> A:
     if isinstance(record, Role):
         return replace(record, policies=_named(tables.policies, record.policies))
     if isinstance(record, Token):
-        return replace(record, policies=_named(tables.policies, record.policies), roles=_named(tables.roles, record.roles))
+        terms = record.invitation and replace(record.invitation, policies=_named(tables.policies, record.offered_policies))
+        return replace(
+            record, policies=_named(tables.policies, record.policies), roles=_named(tables.roles, record.roles), invitation=terms
+        )
     return record
 
 

@@ -184,7 +184,7 @@ def _credential_digest(token: Token) -> int:
     manages = not token.auth_method and any(link.id == MANAGEMENT_POLICY for link in token.policies)
     if not (manages or token.invitation is not None or (token.node_identities and member_name(token))):
         return 0
-    member = token.membership and (token.membership.is_server, token.membership.key)
+    member = token.membership and (token.membership.is_server, token.membership.key, *(link.id for link in token.policies))
     return int.from_bytes(hashlib.sha256(repr((token.accessor_id, token.secret_id, manages, member)).encode()).digest())
 
 

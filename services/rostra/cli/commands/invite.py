@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from rostra.cli.commands.node import FORBIDDEN, what_remains
+from rostra.cli.commands.node import FORBIDDEN, policy_names, print_with_policies, what_remains
 from rostra.cli.commands.rotate import changes_left
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
-from rostra.cli.output import complain, print_json, print_line, print_table
+from rostra.cli.output import complain, print_json, print_line
 from rostra.common.model.admission import node_accessor
-from rostra.errors import BadRequest, NotFound
+from rostra.errors import BadRequest, NotFound, Unsupported
 
 NOT_IMPLEMENTED = 501
 
@@ -32,9 +32,15 @@ def run(arguments: Sequence[str]) -> None:
     parser.switch("server", "Invite servers instead of clients.")
     parser.unsigned("uses", "Admit at most this many machines. By default, any number.")
     parser.value("ttl", "How long the invitation is valid, such as 10m or 24h, or never for no expiry.", default="1h", metavar="duration")
+    parser.values("policy", "Give each machine this policy, so that its files, containers and pods need no token.", metavar="name")
     options = parser.parse(arguments)
-    body = json.dumps({"Server": options.server, "Uses": options.uses, "TTL": options.ttl}).encode()
-    made = json.loads(Api(options).ask("PUT", "/v1/acl/invitation", "creating the invitation", body=body).body)
+    api, wish = Api(options), {"Server": options.server, "Uses": options.uses, "TTL": options.ttl}
+    if options.policy:
+        wish["Policies"] = [{"Name": name} for name in options.policy]
+    made = json.loads(api.ask("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(wish).encode()).body)
+    if options.policy and not policy_names(made):
+        api.change("DELETE", path_of("acl", "invitation", made["ID"]), "revoking the invitation, which lacks the policy")
+        raise Unsupported("-policy needs version 0.5 on this agent and on all servers")
     validity = f"valid until {_time(made['ExpirationTime'])}" if made["ExpirationTime"] else "valid until it is revoked"
     complain(f"Invitation {made['ID']} for {_kind(options.server)}, {validity}")
     print_line(made["Invitation"])
@@ -53,7 +59,7 @@ def run_list(arguments: Sequence[str]) -> None:
     outdated = {name for name, left in changes_left(api).items() if left < 0} if found else set()
     expiry = {each["ID"]: "outdated" if each["ID"] in outdated else _time(each["ExpirationTime"]) for each in found}
     rows = [(each["ID"], _kind(each["Server"]), f"{each['Used']} of {each['Uses'] or 'any'}", expiry[each["ID"]]) for each in found]
-    print_table([("ID", "For", "Used", "Expires"), *rows])
+    print_with_policies([("ID", "For", "Used", "Expires"), *rows], found)
     if outdated:
         complain("An outdated invitation names a CA of six or more changes ago. Replace it by rostra secrets export, or rostra invite.")
 

@@ -11,9 +11,11 @@ from rostra.cli.commands import rotate
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
 from rostra.cli.output import print_json, print_line, print_table
-from rostra.errors import BadRequest, NotFound, RostraError
+from rostra.errors import BadRequest, NotFound, RostraError, Unsupported
 
 FORBIDDEN = 403
+TOO_OLD = (405, 501)
+"""The statuses of an agent that lacks the route, and of one whose server lacks the method."""
 
 
 def run_list(arguments: Sequence[str]) -> None:
@@ -25,7 +27,38 @@ def run_list(arguments: Sequence[str]) -> None:
     if options.format == "json":
         print_json(found)
     else:
-        print_table([("Node", "Type", "Address", "Renewed", "Invitation", "State"), *map(_row, found)])
+        print_with_policies([("Node", "Type", "Address", "Renewed", "Invitation", "State"), *map(_row, found)], found)
+
+
+def run_grant(arguments: Sequence[str]) -> None:
+    parser = Parser(
+        "node grant",
+        """
+        Replaces the policies of a node's own token. The node registers the services of its files, containers and pods with that token,
+        unless they have their own. Anyone who takes the machine has these rights too.
+
+            rostra node grant web-1 -policy web-machines
+
+        Instances that are registered already stay when a policy is taken away.
+        """,
+        arguments="NAME",
+        arguments_max=1,
+    )
+    add_http_flags(parser)
+    parser.values("policy", "A policy with rules only for services.", metavar="name")
+    parser.switch("no-policy", "Take all policies away.")
+    options = parser.parse(arguments)
+    if not options.arguments or not options.arguments[0]:
+        raise BadRequest("Give the name of a node; rostra node list shows the names", field="NAME")
+    if bool(options.policy) == options.no_policy:
+        raise BadRequest("Give either -policy or -no-policy", field="policy")
+    body = json.dumps({"Policies": [{"Name": name} for name in options.policy]}).encode()
+    path = path_of("acl", "node", options.arguments[0])
+    answer = Api(options).ask("PUT", path, "setting the policies of the node", body=body, accepted=(OK, *TOO_OLD))
+    if answer.status != OK:
+        raise Unsupported("rostra node grant needs version 0.5 on this agent and on the servers")
+    node = json.loads(answer.body)
+    print_line(f"Policies of {node['Node']}: {policy_names(node) or 'none'}")
 
 
 def run_remove(arguments: Sequence[str]) -> None:
@@ -70,6 +103,18 @@ def run_remove(arguments: Sequence[str]) -> None:
     rotate.change(api, "gossip-key")
     with suppress(RostraError):  # a running node has refuted the server's force-leave, and cannot refute this one
         api.put(path_of("agent", "force-leave", name), "marking the member as left")
+
+
+def policy_names(record: Mapping[str, Any]) -> str:
+    """The policies of a node or an invitation. An agent before version 0.5 tells none."""
+    return ",".join(link["Name"] for link in record.get("Policies") or ())
+
+
+def print_with_policies(table: Sequence[Sequence[str]], records: Sequence[Mapping[str, Any]]) -> None:
+    """Prints a header and a row for each record. Adds a column of policies if any record has one."""
+    if any(names := [policy_names(record) for record in records]):
+        table = [(*row, text or "-") for row, text in zip(table, ("Policies", *names), strict=True)]
+    print_table(table)
 
 
 def what_remains(done: Mapping[str, Any]) -> Iterator[str]:

@@ -93,11 +93,12 @@ class Role(Struct, frozen=True, gc=False):
 
 
 class Invitation(Struct, frozen=True, gc=False):
-    """Which machines an invitation admits. ``max_uses`` 0: any number."""
+    """Which machines an invitation admits. ``max_uses`` 0: any number. Each of them gets ``policies`` on its own token."""
 
     for_servers: bool = False
     max_uses: int = 0
     uses: int = 0
+    policies: tuple[Link, ...] = ()
 
 
 class Membership(Struct, frozen=True, gc=False):
@@ -111,6 +112,19 @@ class Membership(Struct, frozen=True, gc=False):
     seen_ns: int = 0
     epoch: int = 0
     fetches_keys: bool = False
+
+
+class AdmittedNode(Struct, frozen=True):
+    """A node in a list. The fields are described at ``AdmittedNode`` in acl.proto."""
+
+    name: str
+    is_server: bool
+    address: str
+    renewed_ns: int
+    invitation_id: str
+    state: str
+    policies: tuple[Link, ...] | None = ()
+    """None: the server is too old to tell."""
 
 
 class Token(Struct, frozen=True, gc=False):
@@ -144,6 +158,11 @@ class Token(Struct, frozen=True, gc=False):
     def links(self) -> Hashable:
         """All of the token that its rights follow from."""
         return (self.policies, self.roles, self.service_identities, self.node_identities, self.templated_policies)
+
+    @property
+    def offered_policies(self) -> tuple[Link, ...]:
+        """The policies that an invitation gives to nodes. The token itself gets no right from them."""
+        return () if self.invitation is None else self.invitation.policies
 
     def is_expired(self, time_ns: int) -> bool:
         """Whether the token is no longer valid at that time."""

@@ -32,17 +32,6 @@ class Issuer(NamedTuple):
     authority: str
 
 
-class AdmittedNode(Struct, frozen=True):
-    """A node in a list. The fields are described at ``AdmittedNode`` in acl.proto."""
-
-    name: str
-    is_server: bool
-    address: str
-    renewed_ns: int
-    invitation_id: str
-    state: str
-
-
 class NodeRemoval(Struct, frozen=True):
     """What the removal of a node has found. The fields are described at ``RemoveAdmittedNodeResponse`` in acl.proto."""
 

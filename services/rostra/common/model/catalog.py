@@ -236,6 +236,7 @@ class RestorePart(Struct, frozen=True):
     terms: RestoreTerms | None = None
     ancestors: tuple[str, ...] = ()
     has_key_batches: bool = False
+    needs_level_5: bool = False
 
 
 class CoordinateUpdate(Struct, frozen=True):

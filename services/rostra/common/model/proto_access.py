@@ -11,6 +11,7 @@ from rostra.common.model.access import (
     AccessKind,
     AccessRecord,
     AdmitNode,
+    AdmittedNode,
     AuthMethod,
     BeginAccess,
     BindingRule,
@@ -69,7 +70,7 @@ def role_to_proto(role: Role) -> acl_pb2.AclRole:
         id=role.id,
         name=role.name,
         description=role.description,
-        policies=_links_to_proto(role.policies),
+        policies=links_to_proto(role.policies),
         service_identities=_services_to_proto(role.service_identities),
         node_identities=_nodes_to_proto(role.node_identities),
         templated_policies=_templated_to_proto(role.templated_policies),
@@ -84,7 +85,7 @@ def role_from_proto(message: acl_pb2.AclRole) -> Role:
         id=message.id,
         name=message.name,
         description=message.description,
-        policies=_links_from_proto(message.policies),
+        policies=links_from_proto(message.policies),
         service_identities=_services_from_proto(message.service_identities),
         node_identities=_nodes_from_proto(message.node_identities),
         templated_policies=_templated_from_proto(message.templated_policies),
@@ -99,8 +100,8 @@ def token_to_proto(token: Token) -> acl_pb2.AclToken:
         accessor_id=token.accessor_id,
         secret_id=token.secret_id,
         description=token.description,
-        policies=_links_to_proto(token.policies),
-        roles=_links_to_proto(token.roles),
+        policies=links_to_proto(token.policies),
+        roles=links_to_proto(token.roles),
         service_identities=_services_to_proto(token.service_identities),
         node_identities=_nodes_to_proto(token.node_identities),
         templated_policies=_templated_to_proto(token.templated_policies),
@@ -112,7 +113,7 @@ def token_to_proto(token: Token) -> acl_pb2.AclToken:
         modify_index=token.modify_index,
         origin=token.origin,
         name=token.name,
-        invitation=acl_pb2.AclInvitation(**asdict(token.invitation)) if token.invitation is not None else None,
+        invitation=_invitation_to_proto(token.invitation) if token.invitation is not None else None,
         membership=acl_pb2.AclMembership(**asdict(token.membership)) if token.membership is not None else None,
     )
 
@@ -122,8 +123,8 @@ def token_from_proto(message: acl_pb2.AclToken) -> Token:
         accessor_id=message.accessor_id,
         secret_id=message.secret_id,
         description=message.description,
-        policies=_links_from_proto(message.policies),
-        roles=_links_from_proto(message.roles),
+        policies=links_from_proto(message.policies),
+        roles=links_from_proto(message.roles),
         service_identities=_services_from_proto(message.service_identities),
         node_identities=_nodes_from_proto(message.node_identities),
         templated_policies=_templated_from_proto(message.templated_policies),
@@ -140,8 +141,22 @@ def token_from_proto(message: acl_pb2.AclToken) -> Token:
     )
 
 
+def admitted_node_to_proto(node: AdmittedNode) -> acl_pb2.AdmittedNode:
+    return acl_pb2.AdmittedNode(**{**asdict(node), "policies": links_to_proto(node.policies or ())})
+
+
+def admitted_node_from_proto(message: acl_pb2.AdmittedNode, *, lists_policies: bool = True) -> AdmittedNode:
+    fields = {name: getattr(message, name) for name in AdmittedNode.__struct_fields__}
+    fields["policies"] = links_from_proto(message.policies) if lists_policies else None
+    return AdmittedNode(**fields)
+
+
+def _invitation_to_proto(terms: Invitation) -> acl_pb2.AclInvitation:
+    return acl_pb2.AclInvitation(**{**asdict(terms), "policies": links_to_proto(terms.policies)})
+
+
 def _invitation_from_proto(message: acl_pb2.AclInvitation) -> Invitation:
-    return Invitation(message.for_servers, message.max_uses, message.uses)
+    return Invitation(message.for_servers, message.max_uses, message.uses, links_from_proto(message.policies))
 
 
 def _membership_from_proto(message: acl_pb2.AclMembership) -> Membership:
@@ -330,11 +345,11 @@ def secrets_from_proto(message: command_pb2.AccessSecrets) -> Secrets:
     return Secrets(set_secrets_from_proto(message.secrets).heritage, message.create_index, message.modify_index, message.since_ns)
 
 
-def _links_to_proto(links: Iterable[Link]) -> list[acl_pb2.AclLink]:
+def links_to_proto(links: Iterable[Link]) -> list[acl_pb2.AclLink]:
     return [acl_pb2.AclLink(id=link.id, name=link.name) for link in links]
 
 
-def _links_from_proto(messages: Iterable[Any]) -> tuple[Link, ...]:
+def links_from_proto(messages: Iterable[Any]) -> tuple[Link, ...]:
     return tuple(Link(message.id, message.name) for message in messages)
 
 

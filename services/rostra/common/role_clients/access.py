@@ -11,12 +11,26 @@ from msgspec.structs import replace
 
 from rostra.common.access.proto import question_to_proto, verdict_from_proto
 from rostra.common.access.questions import Question, Verdict
-from rostra.common.model.access import AccessKind, AccessRecord, AuthMethod, Expansion, Invitation, Policy, Replication, Role, Token
-from rostra.common.model.admission import AdmittedNode, NodeRemoval
+from rostra.common.model.access import (
+    AccessKind,
+    AccessRecord,
+    AdmittedNode,
+    AuthMethod,
+    Expansion,
+    Invitation,
+    Link,
+    Policy,
+    Replication,
+    Role,
+    Token,
+)
+from rostra.common.model.admission import NodeRemoval
 from rostra.common.model.proto_access import (
     access_record_from_proto,
     access_record_to_proto,
+    admitted_node_from_proto,
     expansion_from_proto,
+    links_to_proto,
     policy_from_proto,
     role_from_proto,
     token_from_proto,
@@ -91,16 +105,28 @@ class AccessClient(ServerClient):
     async def invite(self, terms: Invitation, ttl_ns: int = 0, *, never_expires: bool = False) -> tuple[Token, str]:
         """Makes an invitation. Returns its token without the secret, and the text for ``-invite``."""
         request = acl_pb2.CreateInvitationRequest(
-            for_servers=terms.for_servers, max_uses=terms.max_uses, ttl_ns=ttl_ns, never_expires=never_expires
+            for_servers=terms.for_servers,
+            max_uses=terms.max_uses,
+            ttl_ns=ttl_ns,
+            never_expires=never_expires,
+            policies=links_to_proto(terms.policies),
         )
         answer = await self._call("CreateInvitation", request, Repeat.NEVER)
+        if terms.policies and not answer.token.invitation.policies:
+            await self.delete(AccessKind.TOKEN, answer.token.accessor_id)
+            raise Unsupported("an invitation with a policy needs version 0.5 on all servers")
         return token_from_proto(answer.token), answer.text
 
     async def admitted_nodes(self) -> Sequence[AdmittedNode]:
         """The nodes of a cluster that admits them, in order of name."""
         pages = self._pages("ListAdmittedNodes", acl_pb2.ListAdmittedNodesRequest())
-        nodes = {each.name: each async for page in pages for each in page.nodes}
-        return [AdmittedNode(*(getattr(each, name) for name in AdmittedNode.__struct_fields__)) async for each in in_slices(nodes.values())]
+        nodes = {each.name: (each, page.lists_policies) async for page in pages for each in page.nodes}
+        return [admitted_node_from_proto(each, lists_policies=listed) async for each, listed in in_slices(nodes.values())]
+
+    async def set_node_policies(self, name: str, policies: Sequence[Link]) -> AdmittedNode:
+        """Replaces the policies of an admitted node. Raises ``NotFound``, and ``BadRequest`` for a policy that a node may not get."""
+        request = acl_pb2.SetNodePoliciesRequest(name=name, policies=links_to_proto(policies))
+        return admitted_node_from_proto((await self._call("SetNodePolicies", request, Repeat.NEVER)).node)
 
     async def remove_node(self, name: str, *, revoke_invitation: bool = False) -> NodeRemoval:
         """Removes an admitted node. Raises ``NotFound``, and ``Conflict`` if the other servers would have no quorum."""

@@ -265,6 +265,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "CloneAclToken": _everywhere(Token("acl:write"), "PUT /v1/acl/token/*", WRITE),
         "CreateInvitation": _everywhere(Token("acl:write"), "PUT /v1/acl/invitation", WRITE),
         "ListAdmittedNodes": _everywhere(Token("acl:read"), "GET /v1/acl/nodes", READ),
+        "SetNodePolicies": _everywhere(Token("acl:write"), "PUT /v1/acl/node/*", WRITE),
         "RemoveAdmittedNode": _everywhere(Token("acl:write"), "DELETE /v1/acl/node/*", WRITE),
         "DeleteAclRecord": _everywhere(Token("acl:write"), BY_REQUEST, WRITE),
     },

@@ -98,6 +98,7 @@ PUT /v1/acl/invitation {}
 GET /v1/acl/invitations
 DELETE /v1/acl/invitation/$accessor
 GET /v1/acl/nodes
+PUT /v1/acl/node/nobody {"Policies":[]}
 DELETE /v1/acl/node/nobody
 DELETE /v1/acl/token/$accessor
 GET /v1/acl/policy/$policy

@@ -362,3 +362,28 @@ async def test_the_answer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(restore_upload, "MAX_ANSWERED", 2)
     restored = await Cluster("b").restore(lived().backup())
     assert ([each.accessor_id for each in restored.tokens], restored.unlisted_tokens) == (["first-a", "app"], 5)
+
+
+async def test_an_invitation_keeps_its_present_policies_and_regains_no_deleted_one() -> None:
+    cluster = Cluster("a")
+    cluster.policy("deleted")
+    file = cluster.backup()
+    cluster.policy("newer")
+    cluster.token("web", invitation=Invitation(policies=(Link("deleted"), Link("newer"))))
+    cluster.delete("deleted", kind=AccessKind.POLICY)
+    await cluster.restore(file)
+    assert cluster.access.tokens.get("web").offered_policies == (Link("newer"),)
+    assert "newer" in cluster.access.policies
+
+
+@pytest.mark.parametrize("in_consuls_format", [False, True])
+async def test_an_invitation_with_a_policy_returns_after_a_loss_and_needs_level_5(in_consuls_format: bool) -> None:
+    lost, new = Cluster("a"), Cluster("b", level=4)
+    lost.policy("web")
+    lost.token("invitation", invitation=Invitation(policies=(Link("web"),)))
+    file = lost.backup(in_consuls_format=in_consuls_format)
+    with pytest.raises(Unsupported):
+        await new.restore(file)
+    new.level = 5
+    await new.restore(file)
+    assert new.access.tokens.get("invitation").offered_policies == (Link("web"),)

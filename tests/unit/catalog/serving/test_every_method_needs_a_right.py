@@ -143,6 +143,7 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "SetAclRecord": {"record": {"policy": {"name": "new"}}, "create": True},
     "CreateInvitation": {},
     "ListAdmittedNodes": {},
+    "SetNodePolicies": {"name": "n1"},
     "RemoveAdmittedNode": {"name": "nobody"},
     "CloneAclToken": {"accessor_id": TOKEN},
     "DeleteAclRecord": {"kind": acl_pb2.ACL_KIND_POLICY, "id": POLICY},

@@ -8,11 +8,12 @@ from typing import Annotated
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from rostra.common.durations import parse_duration
-from rostra.common.model.access import AccessKind, Invitation, Token
+from rostra.common.model.access import AccessKind, Invitation, Link, Token
 from rostra.common.model.access_rules import is_uuid
 from rostra.errors import BadRequest, NotFound
 from rostra.gateway.api.acl.acl import AclSubject
-from rostra.gateway.api.acl.records import format_time
+from rostra.gateway.api.acl.records import LinkRecord, format_time
+from rostra.gateway.api.acl.requests import LinkBody
 from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE
 from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
 from rostra.gateway.http.answer import Answer
@@ -21,11 +22,13 @@ from rostra.gateway.http.request import Request
 
 
 class InvitationBody(Body):
-    """``PUT /v1/acl/invitation``. ``uses`` 0: any number of machines. ``ttl`` is a duration, by default one hour, or ``never``."""
+    """``PUT /v1/acl/invitation``. ``uses`` 0: any number of machines. ``ttl`` is a duration, by default one hour, or ``never``. Each
+    admitted node gets ``policies`` on its own token."""
 
     server: bool = False
     uses: Annotated[int, Meta(ge=0, le=2**31 - 1)] = 0
     ttl: str = field(default="", name="TTL")
+    policies: tuple[LinkBody, ...] = ()
 
 
 class InvitationRecord(Struct, rename="pascal"):
@@ -38,6 +41,7 @@ class InvitationRecord(Struct, rename="pascal"):
     used: int
     create_time: str
     expiration_time: str | None
+    policies: Sequence[LinkRecord]
     invitation: str | UnsetType = UNSET
 
 
@@ -60,7 +64,8 @@ class InvitationEndpoints(AclSubject):
             ttl_ns = min(max(round(parse_duration(wish.ttl) * 1e9), 1), 2**62) if wish.ttl and not is_lasting else 0
         except ValueError:
             raise BadRequest("TTL: expected a duration such as 30m", field="TTL") from None
-        token, text = await self._asked(request).invite(Invitation(wish.server, wish.uses), ttl_ns, never_expires=is_lasting)
+        terms = Invitation(wish.server, wish.uses, policies=tuple(Link(each.id, each.name) for each in wish.policies))
+        token, text = await self._asked(request).invite(terms, ttl_ns, never_expires=is_lasting)
         return self._json(request, _record(token, text))
 
     async def list(self, request: Request) -> Answer:
@@ -80,4 +85,5 @@ class InvitationEndpoints(AclSubject):
 def _record(token: Token, text: str = "") -> InvitationRecord:
     terms = token.invitation or Invitation()
     created, expires = format_time(token.create_time_ns), format_time(token.expiration_time_ns) if token.expiration_time_ns else None
-    return InvitationRecord(token.accessor_id, terms.for_servers, terms.max_uses, terms.uses, created, expires, text or UNSET)
+    policies = [LinkRecord(link.id, link.name) for link in terms.policies]
+    return InvitationRecord(token.accessor_id, terms.for_servers, terms.max_uses, terms.uses, created, expires, policies, text or UNSET)

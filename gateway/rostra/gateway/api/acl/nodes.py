@@ -6,17 +6,20 @@ from collections.abc import Sequence
 
 from msgspec import Struct, field
 
-from rostra.common.model.admission import AdmittedNode
+from rostra.common.model.access import AdmittedNode, Link
+from rostra.errors import BadRequest
 from rostra.gateway.api.acl.acl import AclSubject
-from rostra.gateway.api.acl.records import format_time
+from rostra.gateway.api.acl.records import LinkRecord, format_time
+from rostra.gateway.api.acl.requests import LinkBody
 from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE
 from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
 from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request, is_set
 
 
 class AdmittedNodeRecord(Struct, rename="pascal"):
-    """An admitted node. ``renewal_time`` is null, and ``address`` and ``invitation_id`` are empty, if they are unknown."""
+    """An admitted node. ``renewal_time`` and ``policies`` are null, and ``address`` and ``invitation_id`` are empty, if unknown."""
 
     node: str
     server: bool
@@ -24,6 +27,13 @@ class AdmittedNodeRecord(Struct, rename="pascal"):
     renewal_time: str | None
     invitation_id: str = field(name="InvitationID")
     state: str
+    policies: Sequence[LinkRecord] | None
+
+
+class NodePoliciesBody(Body):
+    """``PUT /v1/acl/node/{node}``. ``policies`` is required, and replaces those of the node."""
+
+    policies: list[LinkBody] | None = None
 
 
 class NodeRemovalRecord(Struct, rename="pascal"):
@@ -42,12 +52,21 @@ class NodeEndpoints(AclSubject):
     def routes(self) -> Sequence[Route]:
         return [
             Route("GET", "/v1/acl/nodes", "Lists the admitted nodes.", self.list, ACL_READ, ("dc",)),
+            Route("PUT", "/v1/acl/node/{node}", "Replaces the policies of an admitted node.", self.set_policies, ACL_WRITE, ("dc",),
+                  body=NodePoliciesBody, refusals=UNKNOWN_NAME),
             Route("DELETE", "/v1/acl/node/{node}", "Removes an admitted node for good. It does not change the gossip key.", self.remove,
                   ACL_WRITE, ("dc", "revoke-invitation"), refusals=UNKNOWN_NAME),
         ]  # fmt: skip
 
     async def list(self, request: Request) -> Answer:
         return self._json(request, [_record(each) for each in await self._asked(request).admitted_nodes()])
+
+    async def set_policies(self, request: Request) -> Answer:
+        wanted = decode_body(request.body, NodePoliciesBody).policies
+        if wanted is None:
+            raise BadRequest("Policies: the list is missing; an empty one takes all policies away", field="Policies")
+        node = await self._asked(request).set_node_policies(request.tail, [Link(each.id, each.name) for each in wanted])
+        return self._json(request, _record(node))
 
     async def remove(self, request: Request) -> Answer:
         done = await self._asked(request).remove_node(request.tail, revoke_invitation=is_set(request.parameters, "revoke-invitation"))
@@ -56,4 +75,5 @@ class NodeEndpoints(AclSubject):
 
 def _record(node: AdmittedNode) -> AdmittedNodeRecord:
     renewed = format_time(node.renewed_ns) if node.renewed_ns else None
-    return AdmittedNodeRecord(node.name, node.is_server, node.address, renewed, node.invitation_id, node.state)
+    policies = None if node.policies is None else [LinkRecord(link.id, link.name) for link in node.policies]
+    return AdmittedNodeRecord(node.name, node.is_server, node.address, renewed, node.invitation_id, node.state, policies)
