@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from rostra.cli.commands.node import FORBIDDEN, policy_names, print_with_policies, what_remains
+from rostra.cli.commands.node import FORBIDDEN, print_with_policies, what_remains
 from rostra.cli.commands.rotate import changes_left
 from rostra.cli.flags import Parser, add_http_flags
-from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
+from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
 from rostra.cli.output import complain, print_json, print_line
 from rostra.common.model.admission import node_accessor
 from rostra.errors import BadRequest, NotFound, Unsupported
@@ -37,10 +37,12 @@ def run(arguments: Sequence[str]) -> None:
     api, wish = Api(options), {"Server": options.server, "Uses": options.uses, "TTL": options.ttl}
     if options.policy:
         wish["Policies"] = [{"Name": name} for name in options.policy]
-    made = json.loads(api.ask("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(wish).encode()).body)
-    if options.policy and not policy_names(made):
-        api.change("DELETE", path_of("acl", "invitation", made["ID"]), "revoking the invitation, which lacks the policy")
-        raise Unsupported("-policy needs version 0.5 on this agent and on all servers")
+    try:
+        made = json.loads(api.ask("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(wish).encode()).body)
+    except Refused as error:
+        if 'unknown field "Policies"' in error.reason:
+            raise Unsupported("-policy needs version 0.5 on this agent and on all servers") from None
+        raise
     validity = f"valid until {_time(made['ExpirationTime'])}" if made["ExpirationTime"] else "valid until it is revoked"
     complain(f"Invitation {made['ID']} for {_kind(options.server)}, {validity}")
     print_line(made["Invitation"])

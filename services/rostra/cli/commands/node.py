@@ -58,7 +58,7 @@ def run_grant(arguments: Sequence[str]) -> None:
     if answer.status != OK:
         raise Unsupported("rostra node grant needs version 0.5 on this agent and on the servers")
     node = json.loads(answer.body)
-    print_line(f"Policies of {node['Node']}: {policy_names(node) or 'none'}")
+    print_line(f"Policies of {node['Node']}: {_policy_names(node) or 'none'}")
 
 
 def run_remove(arguments: Sequence[str]) -> None:
@@ -105,14 +105,14 @@ def run_remove(arguments: Sequence[str]) -> None:
         api.put(path_of("agent", "force-leave", name), "marking the member as left")
 
 
-def policy_names(record: Mapping[str, Any]) -> str:
+def _policy_names(record: Mapping[str, Any]) -> str:
     """The policies of a node or an invitation. An agent before version 0.5 tells none."""
     return ",".join(link["Name"] for link in record.get("Policies") or ())
 
 
 def print_with_policies(table: Sequence[Sequence[str]], records: Sequence[Mapping[str, Any]]) -> None:
     """Prints a header and a row for each record. Adds a column of policies if any record has one."""
-    if any(names := [policy_names(record) for record in records]):
+    if any(names := [_policy_names(record) for record in records]):
         table = [(*row, text or "-") for row, text in zip(table, ("Policies", *names), strict=True)]
     print_table(table)
 

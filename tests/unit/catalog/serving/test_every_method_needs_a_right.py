@@ -210,7 +210,7 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, me
             assert not shows(refused)
     assert world.role.driver.state.applied_index == before
     assert not world.gossip.user_events
-    if method == "CreateInvitation" or "Admitted" in method or "Maintenance" in method:  # these have tests of their own
+    if method in ("CreateInvitation", "SetNodePolicies") or "Admitted" in method or "Maintenance" in method:  # tested elsewhere
         return
     if method in ("BeginSecretChange", "ChangeGossipKey", "ChangeBackupKey", "GetRecoveryMark"):  # see test_secrets.py
         return

@@ -697,6 +697,10 @@ const WORDS = {
   "service.dashboard": ["Dashboard", "仪表盘"],
   "service.no_match": ["No instance matches.", "没有匹配的实例。"],
   "service.none": ["There is no service “{service}”.", "没有服务“{service}”。"],
+  "service.maybe_refused": [
+    "Its agent may lack the right to register it. Run rostra explain on that machine to find out.",
+    "其代理可能没有注册它的权限。请在那台机器上运行 rostra explain 查看原因。",
+  ],
   "service.last_seen": ["Its last change was", "最后一次变更："],
   "service.all": ["All services", "全部服务"],
   "copy.addresses": ["Copy the addresses", "复制地址"],

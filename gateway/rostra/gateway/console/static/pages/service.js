@@ -124,6 +124,7 @@ function missing(page, service) {
     "div",
     { class: "empty" },
     h("p", null, nothingIn(page.data, t("service.none", { service })), " ", last && [t("service.last_seen"), " ", ago(last.time_ms), "."]),
+    agent.acl ? h("p", null, t("service.maybe_refused")) : null,
     near.map((/** @type {any} */ hit) => h("p", null, mark(hit.state), " ", h("a", { href: toHit(hit) }, hit.name))),
     h("p", null, h("a", { href: to("services") }, t("service.all"))),
   );
