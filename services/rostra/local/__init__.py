@@ -22,7 +22,6 @@
 ``credentials``    the tokens that an entry is written with
 ``refusals``       when a refused entry is sent again, and which instances must leave because their failure is refused
 ``tags``           when the catalog's tags win over those of a registration
-``refusal_advice`` why an entry is refused, and what to do, in words
 ``node_refusal``   what the agent says while another machine has its name or ID
 ``watched_writer`` notices when a refused change may be permitted now
 ``callers``        callers that wait until the catalog has their change

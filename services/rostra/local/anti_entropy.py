@@ -20,8 +20,7 @@ from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, Value, node_check_key, node_service_key
 from rostra.local.core import MAINTENANCE, LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
-from rostra.local.refusal_advice import described
-from rostra.local.refusals import HiddenFailures, Refusals
+from rostra.local.refusals import HiddenFailures, Refusals, described
 from rostra.local.rules import MAX_SYNC_BYTES, command_bytes
 from rostra.local.spellings import catalog_key
 from rostra.local.tags.overrides import TagOverrides

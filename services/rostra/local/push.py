@@ -28,7 +28,7 @@ from rostra.local.callers import Callers
 from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
 from rostra.local.node_refusal import NodeRefusal
-from rostra.local.refusal_advice import described
+from rostra.local.refusals import described
 from rostra.local.spellings import catalog_key
 from rostra.local.tags.file import TagFile
 from rostra.views.activity import IS_BACKGROUND

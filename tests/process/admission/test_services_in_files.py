@@ -95,7 +95,7 @@ def test_policies_during_an_upgrade_from_the_last_release(tmp_path: Path) -> Non
         assert old.run("explain", "consul").stderr == ""
 
         new = site.machine("new").start(f"-invite={old.invite(Server=True)}").serves()
-        assert "upgrade" in new.run("invite", "-policy=blog").stderr
+        assert "version 0.5" in new.run("invite", "-policy=blog").stderr
         assert len(new.api.get("/v1/acl/invitations").json()) == 2
         new.cli("node", "grant", "client", "-policy=blog")
         eventually(lambda: old.dns.addresses("blog.service.consul") == [client.host], SOON_S)

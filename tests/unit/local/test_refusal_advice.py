@@ -8,7 +8,7 @@ from rostra.common.model.catalog import Node, Service
 from rostra.common.model.topics import node_service_key
 from rostra.local.core import Definitions, LocalState
 from rostra.local.records import Origin
-from rostra.local.refusal_advice import described
+from rostra.local.refusals import described
 from rostra.local.sources import containers, pods
 
 WEB = Service("web-1", "web")

@@ -40,7 +40,7 @@ def run(arguments: Sequence[str]) -> None:
     try:
         made = json.loads(api.ask("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(wish).encode()).body)
     except Refused as error:
-        if 'unknown field "Policies"' in error.reason:
+        if options.policy and (error.code == NOT_IMPLEMENTED or 'unknown field "Policies"' in error.reason):
             raise Unsupported("-policy needs version 0.5 on this agent and on all servers") from None
         raise
     validity = f"valid until {_time(made['ExpirationTime'])}" if made["ExpirationTime"] else "valid until it is revoked"
