@@ -147,7 +147,7 @@ def http() -> Page:
     yield table(("parameter", "meaning"), [(code(name), cell(text)) for name, text in DESCRIPTIONS.items()])
     yield "Of `/v1/console/`:"
     yield table(("parameter", "meaning"), [(code(name), cell(text)) for name, text in CONSOLE_DESCRIPTIONS.items()])
-    yield "## Not served yet"
+    yield "## Not served"
     yield "These answer 501 with a text, never 404, which clients take for an absent key."
     yield "Without access control, `/v1/acl` and `/v1/agent/token` answer 401 `ACL support disabled`."
     yield table(("path and all below it", "what it is for"), [(code(path), cell(text)) for path, text in UNSERVED.items()])

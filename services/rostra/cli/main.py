@@ -306,7 +306,7 @@ def _no_command(words: Sequence[str], group: Sequence[str], *, asks_for_help: bo
         return exits.OK if asks_for_help else exits.FAILED
     for command in (" ".join(words[:2]), words[0]):
         if command in MISSING:
-            complain(f"rostra {command}: this version of rostra does not have {MISSING[command]} yet")
+            complain(f"rostra {command}: rostra does not have {MISSING[command]}; see docs/reference/differences.md")
             return exits.FAILED if group else exits.NO_COMMAND
     from rostra.cli.suggestions import suggest  # only a mistake pays for it
 

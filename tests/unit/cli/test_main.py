@@ -133,8 +133,8 @@ def test_what_goes_wrong_is_one_line_and_exit_code_1(rostra: Rostra) -> None:
 @pytest.mark.parametrize(
     ("words", "code", "feature"),
     [
-        (["exec", "uptime"], exits.NO_COMMAND, "exec: this version of rostra does not have remote execution yet"),
-        (["services", "export"], exits.FAILED, "services export: this version of rostra does not have cluster peering yet"),
+        (["exec", "uptime"], exits.NO_COMMAND, "exec: rostra does not have remote execution; see docs/reference/differences.md"),
+        (["services", "export"], exits.FAILED, "services export: rostra does not have cluster peering;"),
     ],
 )
 def test_a_command_of_consuls_that_is_missing_is_named_as_missing(rostra: Rostra, words: list[str], code: int, feature: str) -> None:

@@ -221,7 +221,7 @@ def check_partition(request: Request) -> None:
     if request.parameters.get("sg"):
         raise HttpError(400, 'Bad request: Invalid query parameter: "sg" - Sameness groups are a Consul Enterprise feature')
     if request.parameters.get("peer"):
-        raise HttpError(400, 'Bad request: Invalid query parameter: "peer" - this version of rostra does not have cluster peering yet')
+        raise HttpError(400, 'Bad request: Invalid query parameter: "peer" - rostra does not have cluster peering')
 
 
 def check_namespace(request: Request) -> None:

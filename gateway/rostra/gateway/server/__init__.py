@@ -5,7 +5,7 @@
 ``cycle``        the steps of every request: rules, token, route, answer
 ``rules``        checks that come before the token
 ``guard``        finds what the token of a request may do
-``router``       finds the route of a request and runs it; ``unserved`` has Consul's endpoints that rostra does not have yet
+``router``       finds the route of a request and runs it; ``unserved`` has Consul's endpoints that rostra does not have
 ``view_reads``   catalog reads, which wait without a task; ``key_gets`` does the same for keys and short lists
 ``reply``        sends an answer, whole or as a stream
 ``door``         state that all connections share

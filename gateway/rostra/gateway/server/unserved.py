@@ -1,4 +1,4 @@
-"""Answers for Consul's endpoints that rostra does not have yet. They are never 404, which clients interpret as a missing key."""
+"""Answers for Consul's endpoints that rostra does not have. They are never 404, which clients interpret as a missing key."""
 
 from __future__ import annotations
 
@@ -40,5 +40,5 @@ def unserved_answer(path: str, *, has_access_control: bool) -> Answer | None:
     for length in (4, 3):
         feature = UNSERVED.get("/".join(parts[:length]))
         if feature is not None:
-            return text_answer(501, f"{path} is not served: this version of rostra does not have {feature} yet")
+            return text_answer(501, f"{path} is not served: rostra does not have {feature}; see docs/reference/differences.md")
     return None

@@ -281,7 +281,7 @@ def settle_watches(merged: Merged, diagnostics: Diagnostics) -> tuple[Plan, ...]
     tables = [(one.origin, table) for one in diagnostics.values if one.key.path == "watches" for table in one.value]
     for number, (origin, table) in enumerate(tables, start=1):
         if isinstance(table, dict) and table.get("type") in OF_THE_MESH:
-            diagnostics.warn(origin, f"watch {number} has no effect in this version: the type {table['type']} belongs to the service mesh")
+            diagnostics.warn(origin, f"watch {number} has no effect: the type {table['type']} belongs to the service mesh")
             continue
         try:
             plans.append(read_plan(table))
