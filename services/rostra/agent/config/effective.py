@@ -61,9 +61,18 @@ def _under_consuls_names(settings: Settings) -> dict[str, Any]:
         return list(dict.fromkeys(found)) if port > 0 else []
 
     advertised = {"AdvertiseAddrLAN": addresses.advertise, "AdvertiseAddrWAN": addresses.advertise_wan}
+    between_agents = {
+        "RPCBindAddr": (addresses.bind, ports.server),
+        "RPCAdvertiseAddr": (addresses.advertise, ports.server),
+        "SerfBindAddrLAN": (addresses.serf_lan or addresses.bind, ports.serf_lan),
+        "SerfBindAddrWAN": (addresses.serf_wan or addresses.bind, ports.serf_wan),
+        "SerfAdvertiseAddrLAN": (addresses.advertise, ports.serf_lan),
+        "SerfAdvertiseAddrWAN": (addresses.advertise_wan, ports.serf_wan),
+    }
     return {
         "BindAddr": addresses.bind,
         **{name: address for name, address in advertised.items() if address},
+        **{name: f"tcp://{host_port(host, port)}" if port > 0 else "" for name, (host, port) in between_agents.items() if host},
         "ClientAddrs": addresses.client,
         "DNSAddrs": urls(addresses.dns, ports.dns, ("tcp", "udp")),
         "DNSDomain": settings.dns.domain,

@@ -76,9 +76,11 @@ class Dialer(Struct):
 
     async def _resolve(self, host: str) -> list[str]:
         try:
-            ipaddress.ip_address(host.partition("%")[0])
+            address = ipaddress.ip_address(host.partition("%")[0])
         except ValueError:
             return await self._look_up(host)
+        if address.version == 6 and address.is_unspecified:
+            return [host, "0.0.0.0"]  # as in Go, [::] means this machine in both versions of IP
         return [host]
 
     async def connect(self, host: str, port: int, tls: Tls | None = None) -> Streams:

@@ -121,5 +121,8 @@ def test_the_description_has_addresses_and_ports_under_consuls_names(loaded: Cal
     assert (found["BindAddr"], found["AdvertiseAddrLAN"], found["AdvertiseAddrWAN"]) == ("127.0.0.2", "127.0.0.3", "127.0.0.3")
     assert found["DNSAddrs"] == ["tcp://127.0.0.1:53", "tcp://[::1]:53", "udp://127.0.0.1:53", "udp://[::1]:53"]
     assert (found["HTTPAddrs"], found["GRPCAddrs"], found["GRPCPort"]) == (["unix:///run/http.sock"], [], -1)
+    assert (found["SerfBindAddrLAN"], found["SerfAdvertiseAddrLAN"]) == ("tcp://127.0.0.2:8301", "tcp://127.0.0.3:8301")
+    assert (found["SerfBindAddrWAN"], found["SerfAdvertiseAddrWAN"]) == ("tcp://127.0.0.2:8302", "tcp://127.0.0.3:8302")
+    assert (found["RPCBindAddr"], found["RPCAdvertiseAddr"]) == ("tcp://127.0.0.2:8300", "tcp://127.0.0.3:8300")
     assert found["ports"]["dns"] == found["DNSPort"] == 53
     assert len({name.lower() for name in found}) == len(found), "PowerShell refuses names that differ only in case"

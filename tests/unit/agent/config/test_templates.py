@@ -124,3 +124,17 @@ def test_a_template_that_cannot_be_is_told_by_what_is_wrong_with_it(template: st
 
 def test_an_action_that_finds_nothing_is_named() -> None:
     assert fill_in("127.0.0.1 {{ GetInterfaceIP `eth9` }}", MACHINE) == ("127.0.0.1", ("{{ GetInterfaceIP `eth9` }}",))
+
+
+@pytest.mark.parametrize(
+    ("rfc", "inside"),
+    {
+        2765: "::ffff:0:a00:1", 2928: "2001:400::1", 3056: "2002::1", 3068: "192.88.99.1", 3171: "224.0.0.1", 3330: "198.18.0.1",
+        4038: "::ffff:a00:1", 4380: "2001::1", 4773: "2001:100::1", 4843: "2001:10::1", 5180: "2001:2::1", 6052: "64:ff9b::1",
+        6333: "192.0.0.2", 6666: "100::1", 7335: "192.0.0.7",
+    }.items(),
+)  # fmt: skip
+def test_the_networks_of_an_rfc_can_be_left_out(rfc: int, inside: str) -> None:
+    own = tuple(InterfaceAddress("eth0", each, 128 if ":" in each else 32, ETHERNET) for each in (inside, "192.0.0.8", "2003::1"))
+    template = f'{{{{ GetAllInterfaces | exclude "rfc" "{rfc}" | join "address" "," }}}}'
+    assert fill_in(template, Machine("host-1", own, default_interface="eth0")).text == "192.0.0.8,2003::1"

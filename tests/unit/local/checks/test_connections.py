@@ -43,7 +43,7 @@ async def tcp(address: str, timeout_s: float = 30.0, **definition: Any) -> Outco
 
 async def test_tcp_passes_when_it_connects() -> None:
     async with serving(silent) as port:
-        for host in ("127.0.0.1", "localhost"):
+        for host in ("127.0.0.1", "localhost", "[::]"):
             assert await tcp(f"{host}:{port}") == Outcome(PASSING, f"TCP connect {host}:{port}: Success")
 
 
