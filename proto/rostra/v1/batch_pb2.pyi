@@ -74,8 +74,8 @@ class CarriedCall(_message.Message):
     timeout_ms: _builtins.int
     """The deadline, in milliseconds from the receipt; 0: none."""
     trace: _builtins.str
-    """The followed request that this is for: its "x-request-id", then a space and its "traceparent" if it has one. Only logs and spans have
-    it. One that is empty or invalid is ignored.
+    """The followed request that this is for: its "x-request-id", then its "traceparent" and "tracestate" if it has them, each after a
+    space. Only logs and spans have it. One that is empty or invalid is ignored.
     """
     def __init__(
         self,

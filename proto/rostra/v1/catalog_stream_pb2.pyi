@@ -250,8 +250,8 @@ class Write(_message.Message):
     client: _builtins.str
     """Address of the HTTP client whose write an agent passes on; empty: unknown. Only the audit log has it."""
     trace: _builtins.str
-    """The followed request that this is for: its "x-request-id", then a space and its "traceparent" if it has one. Only logs and spans have
-    it. One that is empty or invalid is ignored.
+    """The followed request that this is for: its "x-request-id", then its "traceparent" and "tracestate" if it has them, each after a
+    space. Only logs and spans have it. One that is empty or invalid is ignored.
     """
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:

@@ -133,8 +133,8 @@ class Proposal(_message.Message):
     level: _builtins.int
     """Level of the command; 0 means 1. The proposal is refused as Unsupported until every server understands this level."""
     trace: _builtins.str
-    """The followed request that this is for: its "x-request-id", then a space and its "traceparent" if it has one. Only logs and spans have
-    it. One that is empty or invalid is ignored.
+    """The followed request that this is for: its "x-request-id", then its "traceparent" and "tracestate" if it has them, each after a
+    space. Only logs and spans have it. One that is empty or invalid is ignored.
     """
     def __init__(
         self,

@@ -133,17 +133,19 @@ def test_a_span_has_no_unknown_path_and_a_refused_call_is_no_error_of_the_server
     send(six, "GET", f"/v1/none/{SECRET}", status=404, traceparent=f"00-{by_http}-00f067aa0ba902b7-01")
     with grpc.insecure_channel(six.grpc_address) as channel, pytest.raises(grpc.RpcError):
         keys_pb2_grpc.KeyValueServiceStub(channel).PutKey(
-            keys_pb2.PutKeyRequest(key=b"a"), metadata=[("traceparent", f"00-{by_grpc}-00f067aa0ba902b7-01")]
+            keys_pb2.PutKeyRequest(key=b"a"),
+            metadata=[("traceparent", f"00-{by_grpc}-00f067aa0ba902b7-01"), ("tracestate", "a=1"), ("tracestate", "b=2")],
         )
     assert attributes(server_span(collector, by_http))["url.path"] == "/REDACTED"
     span = server_span(collector, by_grpc)
+    assert span.trace_state == "a=1,b=2"
     wanted = {"rpc.system.name": "grpc", "rpc.method": "rostra.v1.KeyValueService/PutKey", "rpc.response.status_code": "PERMISSION_DENIED"}
     assert ({key: value for key, value in attributes(span).items() if not key.startswith("rostra.")}, span.status.code) == (wanted, 0)
 
 
 def test_a_collector_gets_one_trace_from_three_processes(six: Deployment, collector: Collector) -> None:
     trace, parent = uuid.uuid4().hex, "00f067aa0ba902b7"
-    name = send(six, "PUT", f"/v1/kv/a?token={SECRET}", VALUE, traceparent=f"00-{trace}-{parent}-01")
+    name = send(six, "PUT", f"/v1/kv/a?token={SECRET}", VALUE, traceparent=f"00-{trace}-{parent}-01", tracestate="a=1 2, b=3")
 
     def chain() -> list[tuple[str, str, int]]:
         by_parent = {span.parent_span_id.hex(): (span, about) for span, about in collector.spans if span.trace_id.hex() == trace}
@@ -157,6 +159,7 @@ def test_a_collector_gets_one_trace_from_three_processes(six: Deployment, collec
     steps = {"gateway": "PUT /v1/kv/{key}", "catalog": "write KeyOperation", "consensus": "propose"}
     wanted = [(step, f"rostra-{role}", six.running[role].pid) for role, step in steps.items()]
     eventually(lambda: chain() == wanted, 10.0, "the collector has the three spans")
+    assert {span.trace_state for span, _ in collector.spans if span.trace_id.hex() == trace} == {"a=1 2,b=3"}
     kinds = {span.name: span.kind for span, _ in collector.spans if span.trace_id.hex() == trace}
     assert {name for name, kind in kinds.items() if kind != Span.SPAN_KIND_INTERNAL} == {steps["gateway"]}
     assert attributes(server_span(collector, trace)).items() >= {("url.scheme", "http"), ("url.path", "/v1/kv/{key}")}

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from rostra.common.model.changes import Command
 from rostra.common.rpc.time_slices import may_begin_request
 from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step
-from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, accept
+from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.request import Request
@@ -90,10 +90,8 @@ class Cycle(Reply):
         self.is_started = True
         try:
             headers = head.headers
-            if ID_KEY in headers:
-                self.trace = accept(headers[ID_KEY], headers.get(PARENT_KEY, ""))
-            elif PARENT_KEY in headers:
-                self.trace = accept("", headers[PARENT_KEY])
+            if ID_KEY in headers or PARENT_KEY in headers:
+                self.trace = accept(headers.get(ID_KEY, ""), headers.get(PARENT_KEY, ""), headers.get(STATE_KEY, ""))
             if SPANS.start is not None:
                 span = SPANS.start("gateway", f"{head.method} {route.path}" if route else head.method or "HTTP", self.trace)
                 self.trace, self.step = span.trace, Step(span.trace, span)

@@ -4,7 +4,7 @@ still takes all further steps.
 Only the parser adds headers, and only of requests that arrive in one piece on a connection that stays open. A request is recognized if it
 arrives in one piece too, and its request line has the plainest form.
 
-The values of ``traceparent`` and ``X-Request-Id`` may differ. A client that changes other headers would pay for each miss, and push out
+The values of the headers for tracing may differ. A client that changes other headers would pay for each miss, and push out
 what others repeat. So a connection with several misses in a row seldom uses the memo, until it has a hit again.
 """
 
@@ -30,7 +30,7 @@ UNUSUAL: Final = frozenset({"transfer-encoding", "expect", "upgrade"})
 """Requests with these headers are always parsed."""
 
 _LINE: Final = re.compile(rb"(GET|PUT|DELETE) (/[A-Za-z0-9/._~!$&'()*+,;=:@-]*(?:\?[A-Za-z0-9/._~!$&'()*+,;=:@%-]*)?) HTTP/1\.1")
-_VARYING: Final = re.compile(rb"\r\n((?i:traceparent|x-request-id)): ([!-~]+)(?=\r\n)")
+_VARYING: Final = re.compile(rb"\r\n((?i:traceparent|tracestate|x-request-id)): ([!-~]+)(?=\r\n)")
 
 
 class Memo:

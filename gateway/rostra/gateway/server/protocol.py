@@ -14,6 +14,7 @@ from typing import Final, cast
 import httptools
 
 from rostra.common.accepting import has_unread_bytes
+from rostra.common.tracing.traces import STATE_KEY
 from rostra.errors import RostraError
 from rostra.gateway import metrics
 from rostra.gateway.http.answer import CLOSES, KEEPS, KEEPS_OLD, Answer, error_answer, text_answer
@@ -318,6 +319,8 @@ class HttpProtocol(asyncio.Protocol):
             return
         url, lines, self._url, self._headers = self._url, self._headers, b"", []
         headers = dict(reversed(lines))  # the first of a name counts
+        if STATE_KEY in headers:  # a list that may take several lines
+            headers[STATE_KEY] = ",".join(value for name, value in lines if name == STATE_KEY)
         check_head(version, lines, headers)
         waits, is_old = "expect" in headers and awaits_continue(version, lines, headers), version == "1.0"
         connection = CLOSES if self.door.is_closing or not parser.should_keep_alive() else KEEPS_OLD if is_old else KEEPS

@@ -12,7 +12,7 @@ from rostra.common.rpc.caller import CLIENT, CLIENT_KEY, TOKEN, TOKEN_KEY
 from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES, Channel
 from rostra.common.rpc.targets import to_grpc
 from rostra.common.tracing.steps import STEP
-from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, parts
+from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, parts
 from rostra.errors import BadRequest
 
 OPTIONS: Final = (
@@ -104,7 +104,8 @@ class TokenChannel(Channel):
             if client := CLIENT.get():
                 metadata = (*(metadata or ()), (CLIENT_KEY, client))
             if trace := STEP.get().trace:
-                metadata = (*(metadata or ()), *(item for item in zip((ID_KEY, PARENT_KEY), parts(trace), strict=True) if item[1]))
+                followed = zip((ID_KEY, PARENT_KEY, STATE_KEY), parts(trace), strict=True)
+                metadata = (*(metadata or ()), *(item for item in followed if item[1]))
             return method(*request, metadata=metadata, **options)
 
         return call

@@ -14,7 +14,7 @@ import grpc
 
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.common.tracing.steps import SPANS, STEP, Step, begin
-from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, accept, parts
+from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept, parts
 
 _OF_SERVER: Final = ("UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS")
 """The codes that OpenTelemetry counts as errors of a server's span."""
@@ -22,15 +22,17 @@ _OF_SERVER: Final = ("UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL"
 
 def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is_public: bool) -> grpc.RpcMethodHandler[Any, Any] | None:
     """The handler for one call, if it is followed. At the public door it is a step of the gateway, and may begin a trace."""
-    request_id = parent = ""
+    request_id = parent = state = ""
     for key, value in metadata:
         if key == ID_KEY:
             request_id = request_id or value
         elif key == PARENT_KEY:
             parent = parent or value
+        elif key == STATE_KEY:
+            state = f"{state},{value}" if state else value
     if not (request_id or parent or (is_public and SPANS.start is not None)):
         return None
-    behaviour, trace, name = behaviour_of(handler), accept(request_id, parent), path.removeprefix("/")
+    behaviour, trace, name = behaviour_of(handler), accept(request_id, parent, state), path.removeprefix("/")
 
     @contextmanager
     def step_of(context: Any) -> Iterator[Any]:

@@ -1,6 +1,6 @@
 """Follows a request through the services (docs/design/processes.md#following-a-request).
 
-``traces``  checks ``X-Request-Id`` and ``traceparent``, and packs both into the text that travels with the request
+``traces``  checks ``X-Request-Id``, ``traceparent`` and ``tracestate``, and packs them into the text that travels with the request
 ``steps``   the part of one service: a line of its log, and a span
 ``export``  exports the spans, if the environment asks for it; ``sdk`` does so with the OpenTelemetry SDK
 """

@@ -12,7 +12,7 @@ from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExport
 from opentelemetry.trace import Span, SpanKind, StatusCode
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from rostra.common.tracing.traces import PARENT_KEY, TRACE_ID, parts
+from rostra.common.tracing.traces import PARENT_KEY, STATE_KEY, TRACE_ID, parts
 from rostra.version import VERSION
 
 _PROPAGATOR: Final = TraceContextTextMapPropagator()
@@ -38,8 +38,8 @@ class Tracer:
 
     def start(self, service: str, name: str, trace: str) -> _Span:
         """Implements ``StartSpan``."""
-        request_id, parent = parts(trace)
-        context = _PROPAGATOR.extract({PARENT_KEY: parent}) if parent else Context()
+        request_id, parent, state = parts(trace)
+        context = _PROPAGATOR.extract({PARENT_KEY: parent, STATE_KEY: state}) if parent else Context()
         kind = SpanKind.SERVER if service == "gateway" else SpanKind.INTERNAL  # tools count requests by the first kind
         return _Span(self._tracer.start_span(name, context, kind), service, request_id)
 
@@ -53,7 +53,7 @@ class _Span:
         own = span.get_span_context()
         parent = f"00-{own.trace_id:032x}-{own.span_id:016x}-{own.trace_flags:02x}"
         request_id = request_id or parent[TRACE_ID]
-        self.trace = f"{request_id} {parent}"
+        self.trace = f"{request_id} {parent} {own.trace_state.to_header()}".rstrip()
         self._span = span
         span.set_attributes({"rostra.service": service, "rostra.x_request_id": request_id})
 

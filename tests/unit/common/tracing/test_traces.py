@@ -23,14 +23,14 @@ BAD_PARENTS = [
 
 
 def test_the_id_is_that_of_the_client_or_of_its_trace() -> None:
-    assert parts(accept("deploy-17", PARENT)) == ("deploy-17", PARENT)
-    assert parts(accept("deploy-17 ", "")) == ("deploy-17", "")
-    assert parts(accept("", PARENT + "\t")) == (TRACE, PARENT)
+    assert parts(accept("deploy-17", PARENT)) == ("deploy-17", PARENT, "")
+    assert parts(accept("deploy-17 ", "")) == ("deploy-17", "", "")
+    assert parts(accept("", PARENT + "\t")) == (TRACE, PARENT, "")
     assert accept("", "") == ""
 
 
 def test_a_later_version_of_traceparent_is_read_as_far_as_it_is_known() -> None:
-    assert parts(accept("", f"07{PARENT[2:]}-more")) == (TRACE, PARENT)
+    assert parts(accept("", f"07{PARENT[2:]}-more")) == (TRACE, PARENT, "")
 
 
 @pytest.mark.parametrize("bad", BAD_IDS)
@@ -41,14 +41,15 @@ def test_an_invalid_id_is_replaced(bad: str) -> None:
 
 @pytest.mark.parametrize("bad", BAD_PARENTS)
 def test_an_invalid_traceparent_is_ignored(bad: str) -> None:
-    assert (accept("", bad), accept("id", bad), parts(f"id {bad}")) == ("", "id", ("id", ""))
+    assert (accept("", bad), accept("id", bad), parts(f"id {bad}")) == ("", "id", ("id", "", ""))
 
 
 def test_an_invalid_trace_of_another_process_is_in_no_line(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG, "rostra")
     begin("catalog", "write", f"<b> {PARENT}").end()
-    assert (caplog.records, log_fields("a\nb"), bounded("x" * 185)) == ([], {}, "")
-    assert bounded(longest := accept("x" * 128, PARENT)) == longest
+    assert (caplog.records, log_fields("a\nb"), bounded("x" * 698)) == ([], {}, "")
+    assert bounded(longest := accept("x" * 128, PARENT, f"a={'1' * 254},b={'2' * 253}")) == longest
+    assert len(longest) == 697
 
 
 def test_a_line_has_the_id_only_until_the_step_ends() -> None:
@@ -77,3 +78,20 @@ async def test_without_the_extra_one_line_says_so(monkeypatch: pytest.MonkeyPatc
         assert SPANS.start is None
     (line,) = caplog.messages
     assert line.startswith("spans are not exported: OTEL_TRACES_EXPORTER needs the extra rostra[otel]")
+
+
+@pytest.mark.parametrize(
+    ("state", "kept"),
+    [
+        ("a=1 2 ,\t,7@b=x:y", "a=1 2,7@b=x:y"),
+        ("A=1,b=ä,c=1\r\n,d=,e=1=2,f=1,f=2", "f=1"),
+        (",".join(f"k{number}=1" for number in range(40)), ",".join(f"k{number}=1" for number in range(32))),
+        (f"a={'1' * 256},b={'2' * 256},c=3", f"a={'1' * 256},c=3"),
+        (",".join(f"{key}={'1' * 120}" for key in "abcde"), ",".join(f"{key}={'1' * 120}" for key in "abcd")),
+    ],
+    ids=["spaces", "invalid", "many", "long members", "long list"],
+)
+def test_tracestate_keeps_its_valid_members_within_the_limits(state: str, kept: str) -> None:
+    assert accept("", PARENT, state) == f"{TRACE} {PARENT} {kept}"
+    assert parts(f"id {PARENT} {state}") == ("id", PARENT, kept)
+    assert accept("id", "invalid", state) == "id"
