@@ -80,7 +80,7 @@ class Dialer(Struct):
         except ValueError:
             return await self._look_up(host)
         if address.version == 6 and address.is_unspecified:
-            return [host, "0.0.0.0"]  # as in Go, [::] means this machine in both versions of IP
+            return [host, "127.0.0.1"]  # as in Go, [::] means this machine in both versions of IP
         return [host]
 
     async def connect(self, host: str, port: int, tls: Tls | None = None) -> Streams:
