@@ -250,7 +250,7 @@ class CatalogRole:
         self.stream_servicer = CatalogStreamServicer(parts)
         self.console_servicer = ConsoleServicer(parts, lambda: self.members.members)
         self.session_expiry = SessionExpiry(parts, self._settings.session_ttl_multiplier)
-        self.sessions_servicer = SessionServicer(parts, self.session_expiry, min_ttl_s=self._settings.session_ttl_min_s)
+        self.sessions_servicer = SessionServicer(parts, self.session_expiry, self.members, min_ttl_s=self._settings.session_ttl_min_s)
         self.session_renewals = SessionRenewals(self.session_expiry, parts.leader)
 
     def _build_access(self) -> None:

@@ -12,6 +12,7 @@ from typing import Any, Final
 from grpc import aio
 from msgspec.structs import replace
 
+from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.discovery.reads import Entries
 from rostra.catalog.serving.command_rights import check_command
 from rostra.catalog.serving.datacenters import in_any_datacenter
@@ -28,9 +29,10 @@ from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyOperation, KeyVerb
+from rostra.common.model.members import MemberStatus
 from rostra.common.model.proto_keys import session_from_proto, session_to_proto
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
-from rostra.common.model.topics import ACCESS_TOPIC, SESSIONS_TOPIC
+from rostra.common.model.topics import ACCESS_TOPIC, SESSIONS_TOPIC, Topic, TopicKind
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.role_clients.streams import milliseconds
@@ -43,6 +45,8 @@ from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
 
 RENEW_S: Final = 2.0
 """How long the leader may take to answer a renewal that another server passes on."""
+NEW_MEMBER_S: Final = 2.0
+"""How long a new session waits for the leader to register the ``serfHealth`` of a member."""
 MAX_TTL_S: Final = 86_400.0
 ELECTION_TTL: Final = "15s"
 STOP_S: Final = 1.0
@@ -52,10 +56,11 @@ STOP_S: Final = 1.0
 class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
     """Serves SessionService. ``min_ttl_s`` is the shortest time to live that is accepted."""
 
-    def __init__(self, parts: CatalogParts, expiry: SessionExpiry, *, min_ttl_s: float) -> None:
+    def __init__(self, parts: CatalogParts, expiry: SessionExpiry, members: MemberTracker, *, min_ttl_s: float) -> None:
         super().__init__(parts)
         self._node = parts.identity.name
         self._expiry = expiry
+        self._members = members
         self._to_leader = Batches()
         self._min_ttl_s = min_ttl_s
         self._candidates: set[Candidate] = set()
@@ -197,7 +202,22 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             session = replace(session, node=self._node, node_checks=(SERF_HEALTH,))
         new_id = uuid.uuid5(uuid.NAMESPACE_OID, header.request_id.hex()) if header.request_id else uuid.uuid4()
         session = replace(session, id=str(new_id), create_index=0, modify_index=0)
+        if self._awaits_member(session):
+            await self._writes.check(CreateSession(session), header)
+            await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
+            with suppress(TimeoutError):  # the write then names what is missing
+                async with asyncio.timeout(NEW_MEMBER_S):
+                    while self._awaits_member(session):
+                        await self._driver.publications.changed((Topic(TopicKind.NODE, session.node),))
         return session, await self._writes.write(CreateSession(session), header)
+
+    def _awaits_member(self, session: Session) -> bool:
+        """Whether the session needs a record that the leader is about to write: its node is this server, or has just joined."""
+        node, store = fold(session.node), self._state.store
+        lacks_check = SERF_HEALTH in session.node_checks and (node, fold(SERF_HEALTH)) not in store.checks
+        if node in store.nodes and not lacks_check:
+            return False
+        return node == fold(self._node) or any(member.status is MemberStatus.ALIVE for member in self._members.believed(node))
 
     def _check_ttl(self, ttl: str) -> None:
         try:

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from grpc import aio
 
+from rostra.catalog.sessions import servicer
 from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.sessions import Session
@@ -20,7 +21,7 @@ from tests.support.virtual_time import skip, stopped_clock
 
 from ..conftest import World
 from ..fake_consensus_servicer import IDENTITY
-from ..helpers import alive, registration
+from ..helpers import alive, member, registration
 
 TTL = "10s"
 
@@ -59,6 +60,24 @@ async def test_a_session_without_a_node_is_bound_to_the_server_that_answers(read
     made, _ = await ready.sessions.create(Session("", ""))
     (found,), _ = await ready.sessions.list(session_id=made)
     assert (found.node, found.node_checks) == (IDENTITY.name, (SERF_HEALTH,))
+
+
+@pytest.mark.parametrize("node", [IDENTITY.name, "New"])
+async def test_a_session_waits_for_the_check_of_a_new_member(world: World, node: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    world.consensus.lead(1, here=False)
+    world.gossip.change(member("New"))
+    await world.until(lambda: "New" in world.role.members.members)
+    wanted = Session("", node, node_checks=(SERF_HEALTH,))
+    monkeypatch.setattr(servicer, "NEW_MEMBER_S", 0.01)
+    with pytest.raises(BadRequest, match="Missing node"):
+        await world.sessions.create(wanted)
+    monkeypatch.setattr(servicer, "NEW_MEMBER_S", 600.0)
+    creation = asyncio.create_task(world.sessions.create(wanted))
+    with pytest.raises(BadRequest, match="Missing node"):
+        await world.sessions.create(Session("", "no-member"))
+    await world.client.register(registration(node))
+    await world.client.register(registration(node, checks=alive()))
+    assert [(await creation)[0]] == await ids(world)
 
 
 async def test_a_repeated_creation_has_the_session_of_the_first(ready: World) -> None:

@@ -2,7 +2,8 @@
 (https://pkg.go.dev/github.com/hashicorp/go-sockaddr/template), with the results of Consul 1.8.7.
 
 Differences: the sort is stable, ``exclude`` with several networks leaves out all of them, the flag ``down`` selects interfaces that are
-down, and the name of an interface is first compared as a whole, then as a regular expression.
+down, and the name of an interface is first compared as a whole, then as a regular expression. RFC 5180 has the network of its erratum, and
+RFC 2765 includes the IPv4-translated addresses.
 """
 
 from __future__ import annotations
