@@ -134,7 +134,7 @@ def test_what_goes_wrong_is_one_line_and_exit_code_1(rostra: Rostra) -> None:
     ("words", "code", "feature"),
     [
         (["exec", "uptime"], exits.NO_COMMAND, "exec: rostra does not have remote execution; see docs/reference/differences.md"),
-        (["services", "export"], exits.FAILED, "services export: rostra does not have cluster peering;"),
+        (["services", "export"], exits.FAILED, "services export: rostra does not have cluster peering; see docs/reference/differences.md"),
     ],
 )
 def test_a_command_of_consuls_that_is_missing_is_named_as_missing(rostra: Rostra, words: list[str], code: int, feature: str) -> None:
