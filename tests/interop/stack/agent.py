@@ -29,10 +29,10 @@ DNS: Final = Resolver("127.0.0.1", 8600)
 with_and_without_acl: Final = pytest.mark.parametrize("has_acl", [False, True], ids=["open", "secure"])
 
 
-def cluster_of_init() -> AbstractContextManager[SecureCluster]:
+def cluster_of_init(*flags: str) -> AbstractContextManager[SecureCluster]:
     """Its client is at ``AGENT``."""
     ports = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
-    return secure_cluster(own_folder() / "cluster", client_host="127.0.0.1", ports=ports)
+    return secure_cluster(own_folder() / "cluster", *flags, client_host="127.0.0.1", ports=ports)
 
 
 @contextmanager

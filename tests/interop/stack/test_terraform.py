@@ -35,9 +35,9 @@ def project(program: Path, grant: Grant, resources: str) -> Callable[[str], str]
 
 
 @isolated
-def test_opentofu_keeps_a_large_state_and_workspaces() -> None:
-    with cluster_of_init() as cluster:
-        tofu = project(BINARIES / "tofu", cluster.grant("opentofu", "-for=state/infra"), LARGE)
+def test_opentofu_keeps_a_large_state_and_workspaces_over_https() -> None:
+    with cluster_of_init("-https-port=8501") as cluster:
+        tofu = project(BINARIES / "tofu", cluster.grant("opentofu", "-for=state/infra", "-addr=127.0.0.1:8501"), LARGE)
         for words in ("init", "apply -auto-approve", "workspace new blue", "apply -auto-approve"):
             tofu(words)
         keys = cluster.client.api.get("/v1/kv/state/?keys").json()
