@@ -19,6 +19,8 @@ LOGINS: Final = (
     "AclService/LoginAcl", "AclService/BeginOidcLogin", "AclService/FinishOidcLogin",
 )  # fmt: skip
 """Their credentials are wrong, so no token makes them succeed."""
+EMPTY: Final = ("GET /v1/agent/refused", "AgentService/ListRefusedEntries")
+"""These clusters have no refused entry. ``admission/test_services_in_files.py`` tests who sees one."""
 ADMITTED: Final = (
     b"no running agent",
     b"this cluster has no invitations",
@@ -95,7 +97,7 @@ def with_rights(connection: Connection, sample: Sample, answer: Answer) -> str:
         return "is refused" if answer.outcome is Outcome.REFUSED else ""
     if answer.outcome is not Outcome.ANSWERED:
         return "fails"
-    return "shows nothing" if sample.name in FILTERED and not shown(connection, sample, answer) else ""
+    return "shows nothing" if sample.name in FILTERED and sample.name not in EMPTY and not shown(connection, sample, answer) else ""
 
 
 def sweep(
