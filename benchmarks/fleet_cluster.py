@@ -75,21 +75,21 @@ def running_fleet(program: Program, folder: Path, network: str, stages: Stages =
     """The agents have the addresses ``network.N``. A folder that was filled before is used as it is."""
     filled = folder / "filled"
     if not filled.exists():
-        _make_certificates(folder)
+        make_certificates(folder)
 
     def host(number: int) -> str:
         return f"{network}.{program.hosts + number}"
 
     def start(number: int) -> AbstractContextManager[Agent]:
         file = folder / f"{number}.json"
-        file.write_text(json.dumps(_settings(folder, number, [host(each) for each in range(3)], access)))
+        file.write_text(json.dumps(agent_settings(folder, number, [host(each) for each in range(3)], access)))
         return running_consul(f"-config-file={file}", node=f"agent-{number}", host=host(number), ports=PORTS,
                               token=data.MANAGEMENT if access else "", ready=None, program=program.command)  # fmt: skip
 
     with ExitStack() as stack:
         agents = [stack.enter_context(start(number)) for number in range(4)]
         for agent in agents:
-            eventually(lambda agent=agent: _is_ready(agent), START_S, f"{program.name} at {agent.host} serves")  # type: ignore[misc]
+            eventually(lambda agent=agent: is_ready(agent), START_S, f"{program.name} at {agent.host} serves")  # type: ignore[misc]
         tls = ssl.create_default_context(cafile=folder / "consul-agent-ca.pem")
         tls.check_hostname = False
         fleet = Fleet(program, agents, tls, access, start)
@@ -105,21 +105,21 @@ def running_fleet(program: Program, folder: Path, network: str, stages: Stages =
         yield fleet
 
 
-def _is_ready(agent: Agent) -> bool:
+def is_ready(agent: Agent) -> bool:
     if agent.process.poll() is not None:
         raise RuntimeError(f"the agent at {agent.host} has ended; is the address in use?")
     knows_token = not agent.token or bool(agent.get("/v1/acl/token/self"))
     return knows_token and len(agent.get("/v1/status/peers")) == 3 and bool(agent.get("/v1/health/node/agent-3"))
 
 
-def _make_certificates(folder: Path) -> None:
+def make_certificates(folder: Path) -> None:
     shutil.rmtree(folder, ignore_errors=True)  # of a run that was stopped
     folder.mkdir(parents=True)
     for words in ("ca create", "cert create -server", "cert create -client"):
         subprocess.run([sys.executable, "-m", "rostra", "tls", *words.split()], cwd=folder, check=True, capture_output=True)
 
 
-def _settings(folder: Path, number: int, servers: list[str], access: bool) -> dict[str, object]:
+def agent_settings(folder: Path, number: int, servers: list[str], access: bool) -> dict[str, object]:
     """In the spelling that Consul 1.8 knows too."""
     kind = "server" if number < 3 else "client"
     acl = {"enabled": True, "default_policy": "deny", "tokens": dict.fromkeys(("master", "agent", "default"), data.MANAGEMENT)}

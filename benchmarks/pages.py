@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+import lost_leader_page
 import msgspec
 import plots
 from rows import Row
@@ -57,12 +58,23 @@ def files(report: Report, root: Path) -> dict[str, str]:
     """Returns the text of each published file by its path. Text outside of the markers is taken from the pages in ``root``."""
     made = {SAMPLES: re.sub(r'(?=\{"name":)', "\n", msgspec.json.encode(report).decode()) + "\n"}
     made |= {FOLDER + file: plots.ratios(name.capitalize(), report[name].rows) for name, file in PLOTS.items()}
-    for name, text in (("README.md", headlines(report)), (f"{FOLDER}README.md", results(report))):
+    patroni = lost_leader_page.read(root)
+    texts = {
+        "README.md": headlines(report, [lost_leader_page.headline(patroni)]),
+        f"{FOLDER}README.md": results(report),
+        lost_leader_page.PAGE: _patroni(patroni),
+    }
+    for name, text in texts.items():
         before = (root / name).read_text()
         if not (found := MARKED.search(before)):
             raise SystemExit(f"{name} has no markers for the figures")
         made[name] = f"{before[: found.end(1)]}\n{text}\n{before[found.start(2) :]}"
     return made
+
+
+def _patroni(found: lost_leader_page.Results) -> str:
+    trials = _table(("the leader is", *lost_leader_page.CONTENDERS), lost_leader_page.lines(found))
+    return f"{trials}\n{_table(('the run', ''), list(found.about.items()))}"
 
 
 def with_target(part: str, row: Row) -> Row:
@@ -103,7 +115,7 @@ def cells(row: Row) -> list[str]:
     return [row.name, _figure(row.ours, row.unit), _figure(row.peers, row.unit), _ratio(row), str(len(row.ours)), target, verdict, turn]
 
 
-def headlines(report: Report) -> str:
+def headlines(report: Report, further: Sequence[Sequence[str]] = ()) -> str:
     """The sentence and the table of README.md."""
     compared = [row for part in report.values() for row in part.rows if row.ratio]
     won = sum(plots.advantage(row) > 1 for row in compared)
@@ -119,7 +131,7 @@ def headlines(report: Report) -> str:
     sentence = (
         f"{version} is better than Consul in {won} of [all {len(compared)} rows]({FOLDER}README.md), and worse where a ratio is bold."
     )
-    return f"{sentence}\n\n{_table(('', 'rostra', 'Consul', 'rostra ÷ Consul (range of the rounds)'), lines)}"
+    return f"{sentence}\n\n{_table(('', 'rostra', 'Consul', 'rostra ÷ Consul (range of the rounds)'), [*lines, *further])}"
 
 
 def _figure(samples: Sequence[float], unit: str) -> str:

@@ -197,3 +197,11 @@ def test_misleading_figures_are_not_published(
     assert benchmarks.report.first_report(benchmarks.report.parse(words), about).keys() == found.keys()
     with pytest.raises(SystemExit, match=reason):
         benchmarks.report.first_report(benchmarks.report.parse(["-publish", *words]), about)
+
+
+def test_demotions_are_counted_by_fault_and_contender(benchmarks):
+    page = benchmarks.pages.lost_leader_page
+    trials = [page.Trial(contender, fault, is_demoted=False, outage_s=0) for contender in page.CONTENDERS for fault in page.FAULTS]
+    results = page.Results({}, [*trials, page.Trial(page.OURS, page.FROZEN, is_demoted=True, outage_s=7)])
+    assert page.lines(results)[:2] == [["killed", "0 of 1", "0 of 1", "0 of 1"], ["frozen", "1 of 2 (7 s)", "0 of 1", "0 of 1"]]
+    assert page.headline(results)[1:] == ["1 of 4", "0 of 3; tuned, 0 of 3"]
