@@ -24,6 +24,7 @@ REGRESSIONS = [
     "begin 1, off c1, admit c2, rotate authority, rotate gossip-key, admit s2, lose-all rejoin",
     "begin 1, save, invite policy, restore first, admit c2, grant c1, lose-all removed",
     "begin 1, invite policy, save, delete-policy, restore first, grant c1, lose-disk c1",
+    "begin 1, restore newest, restore newest, grant c1, lose-all removed",
 ]
 """Sequences that have broken a rule, with a fault of an earlier version or a planted one."""
 
