@@ -1,6 +1,6 @@
 # A secure server as six containers, one for each role: docker compose -f deploy/docker/compose-roles.yaml up --build --detach
 # The console and HTTP are on 127.0.0.1:8500, gRPC on 8502 and DNS on 8600. deploy/README.md says how to get the token.
-# The roles meet at the unix sockets in the volume they share. Those that other nodes connect to share one network.
+# The roles meet at the unix sockets in the volume they share. Those that other nodes connect to are in the host's network.
 name: rostra-roles
 
 x-confined: &confined
@@ -23,6 +23,7 @@ x-flags:
   - &secrets -init-from=/secrets/servers/cluster.json
   - &alone -bootstrap-expect=1
   - &name -node=node-1
+  - &bind -bind=127.0.0.1 # for other nodes to join, write the machine's address
   - &data -data-dir=/var/lib/rostra
 
 services:
@@ -61,27 +62,20 @@ services:
         kill $$!
         wait $$!
       - restore
-  # Owns that network, and does nothing else. A role that owned it would get a new one at each restart, without the other two.
-  network:
-    <<: *confined
-    depends_on:
-      init: {condition: service_completed_successfully}
-    restart: unless-stopped
-    hostname: node-1
-    healthcheck: {disable: true}
-    entrypoint: [sh, -c, "trap exit TERM; sleep infinity & wait"]
+  # These three need one address. They cannot use the network of another container: after its own restart, Docker starts containers in
+  # any order, and gives up on one whose network is not there yet.
   gossip:
     <<: *role
-    network_mode: service:network
-    command: [gossip, *secrets, *alone, *name, *data, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9107"]
+    network_mode: host
+    command: [gossip, *secrets, *alone, *name, *data, *bind, "-metrics-addr=127.0.0.1:9107"]
   consensus:
     <<: *role
-    network_mode: service:network
-    command: [consensus, *secrets, *alone, *name, *data, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9108"]
+    network_mode: host
+    command: [consensus, *secrets, *alone, *name, *data, *bind, "-metrics-addr=127.0.0.1:9108"]
   catalog:
     <<: *role
-    network_mode: service:network
-    command: [catalog, *secrets, *alone, *name, *data, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9109"]
+    network_mode: host
+    command: [catalog, *secrets, *alone, *name, *data, *bind, "-metrics-addr=127.0.0.1:9109"]
   local:
     <<: *role
     command: [local, *secrets, *alone, *name, *data, "-metrics-addr=0.0.0.0:9107"]

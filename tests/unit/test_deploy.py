@@ -139,9 +139,10 @@ def test_compose_files_build_once_and_are_closed(file: Path) -> None:
     del services["init"]
     assert services.pop("restore")["profiles"], "it runs only when it is named"
     assert {service["restart"] for service in services.values()} == {"unless-stopped"}, "a clean exit at a restart of Docker is no failure"
-    assert {service.get("network_mode", "service:network") for service in services.values()} == {"service:network"}
-    assert not {"command", "volumes"} & services.pop("network", {}).keys(), "the owner of a shared network runs no role"
     for name, service in services.items():
+        if "network_mode" in service:
+            assert service["network_mode"] == "host", "Docker may start a container before the one whose network it uses"
+            assert re.findall(r"-(?:bind|metrics-addr)=([0-9.]+)", " ".join(service["command"])) == ["127.0.0.1"] * 2, name
         flag, volume = ("-invite-file=", "client-secrets") if name == "client" else ("-init-from=", "server-secrets")
         assert any(word.startswith(flag) for word in service["command"]), name
         assert [mount.partition(":")[0] for mount in service["volumes"] if "secrets" in mount] == [volume], name
@@ -153,7 +154,6 @@ def test_compose_files_build_once_and_are_closed(file: Path) -> None:
 def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file: Path, tmp_path: Path) -> None:
     services = dict(documents(file)[0]["services"])
     init = services.pop("init")
-    services.pop("network", None)
     del services["restore"]
     for mount in init["volumes"]:
         (tmp_path / Path(mount.partition(":")[2]).name).mkdir()

@@ -34,7 +34,7 @@ def with_docker(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
 
 def require_docker() -> None:
     if not (UNPACKED / "usr/sbin/dockerd").exists() or not shutil.which("jq"):
-        pytest.skip(f"needs dockerd and jq: {HERE / 'install'} docker")
+        pytest.skip(f"needs dockerd and jq: {HERE / 'install'}")
     require_podman()
 
 

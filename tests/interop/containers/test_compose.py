@@ -52,15 +52,10 @@ def curl(machine: Machine, path: str, *options: str, token: str = "") -> str:
     return machine.run("curl", "--silent", "--max-time", "20", "--header", f"X-Consul-Token: {token}", *options, API + path)
 
 
-def containers(machine: Machine) -> list[Any]:
-    """The running ones of Compose."""
+def agents(machine: Machine) -> list[Any]:
+    """The running containers of Compose."""
     ids = machine.engine("ps", "--quiet", "--filter", "label=com.docker.compose.project").split()
     return list(json.loads(machine.engine("inspect", *ids)))
-
-
-def agents(machine: Machine) -> list[Any]:
-    """Those that run rostra."""
-    return [each for each in containers(machine) if each["Config"]["Labels"]["com.docker.compose.service"] != "network"]
 
 
 def up(machine: Machine, file: Path, *options: str) -> str:
@@ -87,13 +82,15 @@ def addresses(machine: Machine) -> dict[str, str]:
     """By the name of the Compose service."""
     return {
         each["Config"]["Labels"]["com.docker.compose.service"]: network["IPAddress"]
-        for each in containers(machine)
+        for each in agents(machine)
         for network in each["NetworkSettings"].get("Networks", {}).values()
+        if network["IPAddress"]
     }
 
 
 def servers_of(found: dict[str, str]) -> set[str]:
-    return {address for name, address in found.items() if name.startswith(("server-", "network"))}
+    """The server of ``compose-roles.yaml`` is in the host's network."""
+    return {address for name, address in found.items() if name.startswith("server-")} or {"127.0.0.1"}
 
 
 @pytest.mark.parametrize("name", AGENTS)

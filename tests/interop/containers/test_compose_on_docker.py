@@ -53,8 +53,6 @@ def test_a_cluster_returns_after_a_restart_of_docker_and_after_a_crash_of_gossip
         wait_until_it_serves("a")
         one.shut_down_engine()
         one.start_engine()
-        if name == "compose-roles.yaml":  # as deploy/README.md says: Docker may start a role before the owner of its network
-            one.compose(file, "up", "--detach")
         wait_until_it_serves("b")
 
         crashed = one.compose(file, "ps", "--quiet", "server-1" if name == "compose.yaml" else "gossip")

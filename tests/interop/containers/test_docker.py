@@ -1,17 +1,17 @@
-"""An agent follows Docker's own engine: its health checks, its stop signal, its shutdown and its crash. Only with ``TESTS_FULL_SIZE=1``."""
+"""An agent follows Docker's own engine: its health checks, its stop signal, its shutdown and its crash."""
 
 from __future__ import annotations
 
 import httpx
 import pytest
 
-from tests.support.sizes import IS_FULL
+from tests.support.sizes import sized
 
 from .docker import DockerMachine, with_docker
 from .podman import Machine, machines_of
 from .test_source import ROSTRA, in_dns, wait_for
 
-pytestmark = [pytest.mark.skipif(not IS_FULL, reason="runs Docker: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
 
 def start_agent(machine: Machine) -> None:
@@ -45,7 +45,7 @@ def test_dns_follows_health_and_the_stop_signal() -> None:
 
 @with_docker
 def test_no_instance_outlives_a_shutdown_of_docker() -> None:
-    ports = list(range(8081, 8090))
+    ports = list(range(8081, sized(8084, full=8090)))
     with machines_of(DockerMachine) as [one]:
         start_agent(one)
         for port in ports:
@@ -62,8 +62,10 @@ def test_after_a_crash_of_docker_only_the_containers_that_live_stay_in_dns() -> 
     with machines_of(DockerMachine) as [one]:
         start_agent(one)
         serve(one, 8081)
-        process = one.engine("inspect", "--format={{.State.Pid}}", serve(one, 8082))
-        wait_for("both are in DNS", lambda: in_dns(one, "web") == [8081, 8082])
+        udp = ("-lSERVICE_NAME=web", one.busybox(), "sleep", "1000")
+        doomed = serve(one, 8082), one.engine("run", "-d", "-p8083:53/udp", *udp)
+        processes = one.engine("inspect", "--format={{.State.Pid}}", *doomed).split()
+        wait_for("all are in DNS", lambda: in_dns(one, "web") == [8081, 8082, 8083])
         one.stop_engine()
-        one.run("busybox", "kill", "-KILL", process)
-        wait_for("the dead one is out of DNS", lambda: in_dns(one, "web") == [8081])
+        one.run("busybox", "kill", "-KILL", *processes)
+        wait_for("the dead ones are out of DNS", lambda: in_dns(one, "web") == [8081])
