@@ -212,6 +212,13 @@ def without_rule(app: App) -> str:
     return f"set traefik.http.routers.{app.pool}.rule"
 
 
+def chosen_name_without_rule(app: App) -> str:
+    without_rule(app)
+    app.box.labels["SERVICE_NAME"] = "ruleless"
+    app.requests.append("http://ruleless/")
+    return "set traefik.http.routers.ruleless.rule"
+
+
 def undecided_router(app: App) -> str:
     app.serve("site", 80)
     app.serve("admin", 9090)
@@ -232,7 +239,15 @@ BASES: Final = (
 )  # fmt: skip
 MIDDLEWARES: Final = (with_chain, with_password, with_middleware_of_another)
 EXTRAS: Final = (with_tcp, with_udp, with_chosen_name, in_overlay)
-ODD: Final = (unpublished, on_loopback, lower_port_exposed, without_rule, undecided_router, check_ports_of_replicas)
+ODD: Final = (
+    unpublished,
+    on_loopback,
+    lower_port_exposed,
+    without_rule,
+    undecided_router,
+    check_ports_of_replicas,
+    chosen_name_without_rule,
+)
 
 
 def drawn(seed: int) -> Case:

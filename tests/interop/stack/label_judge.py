@@ -47,18 +47,19 @@ class Engine(Protocol):
 
 
 class Proxy(Daemon):
-    """A Traefik with one provider."""
+    """A Traefik with one provider, and those in ``further``."""
 
     def __init__(self, name: str, host: str) -> None:
         super().__init__("traefik", name, f"{host}:8000")
         self._host = host
+        self.further: dict[str, object] = {}
 
     def start(self, provider: str, settings: Mapping[str, object]) -> None:
         streams = {f"{each}{slot}": {"address": f"{self._host}:{7000 + slot}/{each}"} for each in ("tcp", "udp") for slot in range(SLOTS)}
         config = {
             "global": {"checkNewVersion": False, "sendAnonymousUsage": False},
             "entryPoints": {"web": {"address": f"{self._host}:8000", "asDefault": True}, **streams},
-            "providers": {"providersThrottleDuration": "10ms", provider: {"exposedByDefault": False, **settings}},
+            "providers": {"providersThrottleDuration": "10ms", provider: {"exposedByDefault": False, **settings}, **self.further},
         }
         self._launch("--configFile", self._write("traefik.yaml", json.dumps(config)))
 

@@ -11,7 +11,7 @@ from ...process.deploy.previous import NoHistory, last_version, program_of
 from ...process.harness.program import Program, this_rostra
 from . import label_cases as forms
 from .isolation import isolated, own_folder
-from .label_cases import drawn, written
+from .label_cases import Box, drawn, written
 from .label_engine import StandIn
 from .label_judge import Judge
 from .programs import LIMIT_S
@@ -66,6 +66,41 @@ def test_replicas_on_a_machine_of_the_released_version_lose_no_route() -> None:
                 return all(answers <= direct[request] for request, answers in through.items()) and not judge.status()
 
             eventually(is_served, LIMIT_S, form.__name__)
+
+
+@isolated
+def test_references_between_providers_work_as_with_the_released_version() -> None:
+    """Traefik also runs its Docker provider, for a machine without an agent. Of the two replicas, the released version has one."""
+    judge, engine = Judge(), StandIn(own_folder(), machines=3)
+
+    def definer(name: str, machine: int) -> Box:
+        labels = {"middlewares.mark.addprefix.prefix": f"/{name}", f"routers.{name}.rule": f"Host(`{name}`)"}
+        labels[f"routers.{name}.service"] = "chosen@consulcatalog"
+        labels = {f"traefik.http.{key}": value for key, value in labels.items()}
+        return Box(name, {"traefik.enable": "true", **labels}, {"80/tcp": "0.0.0.0"}, machine=machine)
+
+    def tags() -> str:
+        return str(judge.api.get("/v1/agent/service/n0:blog-app-1:80").json()["Tags"])
+
+    def wait_for(text: str, host: str) -> None:
+        eventually(lambda: text in judge.through.ask(f"http://{host}/"), LIMIT_S, f"{host} answers with {text}")
+
+    case = written(
+        (forms.service_without_port, lambda app: app.label(f"{app.router}.middlewares", "mark@docker")), (forms.with_chosen_name,)
+    )
+    case.boxes[1].machine = 1
+    engine.start([definer("outside", 2), *case.boxes])
+    judge.through.further["docker"] = {"endpoint": f"unix://{engine.machines.pop()[1]}"}
+    with judge.running(engine, this_rostra(), released()):
+        eventually(lambda: "Docker provider can know http.middlewares.mark" in judge.status(), LIMIT_S, "the status names it")
+        assert "mark@docker" in tags()
+        wait_for("blog-app-1:80/tcp /outside", "main0.example")
+        wait_for("wiki-app-1", "outside")
+        engine.start([definer("inside", 1)])
+        eventually(lambda: "mark@consulcatalog" in tags(), LIMIT_S, "the reference follows the catalog")
+        engine.start(written((), (), ()).boxes[-1:])
+        wait_for("my_shop", "main2.example")  # so Traefik has the new tags
+        wait_for("side/", "main0.example")
 
 
 @pytest.mark.skipif(not IS_FULL, reason="runs with TESTS_FULL_SIZE=1")

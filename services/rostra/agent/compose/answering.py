@@ -165,7 +165,7 @@ def _sources(assembly: Assembly, reader: Reader) -> Sequence[Source]:
         from rostra.local.sources.container_places import Rules
         from rostra.local.sources.containers import Containers
 
-        rules = Rules(assembly.identity.name, assembly.identity.address, containers.all, containers.network)
+        rules = Rules(assembly.identity.name, assembly.identity.address, containers.all, containers.network, containers.meta_variables)
         credentials = CredentialRules(assembly.tokens)
         clashes = Clashes(reader, lambda: credentials.for_registration(containers.token, is_defined=True).secrets[0])
         sources.append(Containers(DockerEngine(os.environ, Dialer()), rules, containers.token, clashes))

@@ -204,6 +204,7 @@ class Containers(Group, frozen=True):
     enabled: bool
     all: bool
     network: str
+    meta_variables: tuple[str, ...]
     token: str
 
     def __repr__(self) -> str:

@@ -6,12 +6,14 @@ The other container may be on any machine. The list of services has all tags of 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
+import math
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
-from rostra.common.model.catalog import ServiceSummary
+from rostra.common.model.catalog import Service, ServiceSummary
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import SERVICES
 from rostra.common.rpc.caller import acting_for
@@ -19,7 +21,8 @@ from rostra.common.rpc.time_slices import TimeSlice
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError
 from rostra.local.sources.container_instances import GUESSED
-from rostra.local.sources.container_routes import LABEL, REFERENCE, RENAMED, normal_name
+from rostra.local.sources.container_references import defined_in, references
+from rostra.local.sources.container_routes import BY_NAME, LABEL, RENAMED, normal_name
 from rostra.local.sources.feed import RETRY_S, Group, printable
 from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader, Reading
@@ -28,35 +31,72 @@ log = logging.getLogger("rostra.local")
 
 PAUSE_S: Final = 1.0
 """Between two comparisons. In a large cluster, the list changes all the time."""
+REFRESH_S: Final = 2.0
+"""Longest time that a container with ``NAME@docker`` waits for the catalog."""
 
 
 class Clashes:
     """Compares this machine's containers with the catalog. ``secret`` returns the token that registers them."""
 
     def __init__(self, reader: Reader, secret: Callable[[], str]) -> None:
+        self.defined: set[str] | None = None
+        """Traefik's items in the catalog, at the last reading. None before the first."""
         self._reader = reader
         self._secret = secret
+        self._services: list[ServiceSummary] = []
+        self._index = 0
+        self._refreshing = asyncio.Lock()
+        self._fresh_until = -math.inf
 
-    async def run(self, present: Callable[[], Iterable[Group]]) -> None:
-        """Runs until it is cancelled. While the catalog cannot be read, the last result stays."""
+    async def run(self, present: Callable[[], Iterable[Group]], redefined: Callable[[], None]) -> None:
+        """Runs until it is cancelled, and calls ``redefined`` after changes of ``defined``. While the catalog cannot be read, the last
+        result stays."""
         IS_BACKGROUND.set(True)
-        compared = None
+        compared = announced = None
         while True:
             groups = [group for group in present() if _can_clash(group)]
             try:
-                with acting_for(self._secret()):
-                    view = (await self._reader.read((SERVICES,), Consistency.STALE)).views[0] if groups else None
-                    index = view.index if view is not None else 0
-                    if compared != (index, groups):
-                        compared = index, groups
-                        services = [each for each in view.values() if isinstance(each, ServiceSummary)] if view is not None else []
-                        for kind, texts in (await clashes(groups, services)).items():
-                            _report(kind, texts)
-                    if groups:
+                if groups:
+                    await self._read()
+                index = self._index
+                if announced is not self.defined:
+                    announced = self.defined
+                    redefined()
+                if compared != (index, groups):
+                    compared = index, groups
+                    for kind, texts in (await clashes(groups, self._services)).items():
+                        _report(kind, texts)
+                if groups:
+                    with acting_for(self._secret()):
                         await self._reader.wait((SERVICES,), partial(_has_moved, index), timeout_s=RETRY_S)
             except RostraError as error:
                 log.debug("containers cannot be compared with the catalog", extra={"reason": error})
             await asyncio.sleep(PAUSE_S)
+
+    async def refresh(self) -> None:
+        """Updates ``defined``, if the catalog answers soon. Calls within ``RETRY_S`` share one try."""
+        loop = asyncio.get_running_loop()
+        async with self._refreshing:
+            if loop.time() >= self._fresh_until:
+                with contextlib.suppress(RostraError, TimeoutError):
+                    async with asyncio.timeout(REFRESH_S):
+                        await self._read()
+                self._fresh_until = loop.time() + RETRY_S
+
+    async def _read(self) -> None:
+        with acting_for(self._secret()):
+            view = (await self._reader.read((SERVICES,), Consistency.STALE)).views[0]
+        if self.defined is not None and view.index == self._index:
+            return
+        index, services = view.index, [each for each in view.values() if isinstance(each, ServiceSummary)]
+        time_slice = TimeSlice()
+        defined: set[str] = set()
+        for summary in services:
+            if time_slice.is_over():
+                await time_slice.next()
+            if "traefik.enable=false" not in summary.tags or "traefik.enable=true" in summary.tags:
+                defined |= defined_in(summary.tags)
+        self._index, self._services, self.defined = index, services, defined
 
 
 async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -> dict[str, list[str]]:
@@ -66,6 +106,7 @@ async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -
     guessed = set()
     own: dict[str, dict[str, list[str]]] = {}  # the containers, by key and value
     missing: dict[str, str] = {}  # a container that refers to each item
+    by_name: dict[str, tuple[str, Service]] = {}  # container and instance, for each of Traefik's services that has its name
     for group in groups:
         if time_slice.is_over():
             await time_slice.next()
@@ -74,7 +115,10 @@ async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -
                 continue
             for key, value in _definitions(service.tags):
                 own.setdefault(key, {}).setdefault(value, []).append(group.name)
-                missing |= dict.fromkeys(_references(key, value), group.name)
+                missing |= dict.fromkeys(references(key, value, "consulcatalog"), group.name)
+            if BY_NAME in service.tags:
+                pools = (item for item in defined_in(service.tags) if item.endswith(f".services.{normal_name(service.name)}"))
+                by_name |= dict.fromkeys(pools, (group.name, service))
             if _projects(service.tags):
                 guessed.add(service.name.lower())
     shared = []
@@ -86,11 +130,25 @@ async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -
             shared.append(f"{summary.name} is in the projects {' and '.join(projects)}.")
         for item in _items(summary) if missing else ():
             missing.pop(item, None)
+        for item in defined_in(summary.tags) & by_name.keys() if by_name else ():
+            name, service = by_name[item]
+            if _is_used_by_stranger(service, summary):
+                differing[name] = f"{name}: by its SERVICE_NAME, it gets requests for {item} of {summary.name}."
         for key, value in _definitions(summary.tags):
             for other in own.get(key, {}).keys() - {value}:
                 differing |= {name: f"{name}: {key} differs in an instance of {summary.name}." for name in own[key].pop(other)}
     differing |= {name: f"{name}: no registered container defines {item}." for item, name in missing.items()}
     return {"shared_name": shared, "route_clash": sorted(differing.values())}
+
+
+def _is_used_by_stranger(service: Service, summary: ServiceSummary) -> bool:
+    """Both have Traefik's service with the name of ``service``. Under one name in the catalog, only a router tells a stranger."""
+    if summary.name.lower() != service.name.lower():
+        return True
+    name = normal_name(service.name)
+    others = dict(_definitions(summary.tags))
+    own = dict(_definitions(service.tags))
+    return any(key.endswith(".service") and others[key] in (name, f"{name}@consulcatalog") for key in others.keys() - own.keys())
 
 
 def _can_clash(group: Group) -> bool:
@@ -110,21 +168,11 @@ def _definitions(tags: Sequence[str]) -> Iterable[tuple[str, str]]:
             yield key, value.replace(", ", ",")
 
 
-def _references(key: str, value: str) -> Iterable[str]:
-    """Yields the items that a label expects in the catalog."""
-    _, protocol, _, _, field = key.split(".", 4)
-    for each in value.split(",") if REFERENCE.fullmatch(field) else ():
-        name, _, provider = each.strip().partition("@")
-        if provider == "consulcatalog":
-            yield f"{protocol}.{'middlewares' if 'middlewares' in field else 'services'}.{name}"
-
-
 def _items(summary: ServiceSummary) -> Iterable[str]:
     """Yields the items that a service defines, or that Traefik may make up for it."""
     for protocol in ("http", "tcp", "udp"):
         yield f"{protocol}.services.{normal_name(summary.name)}"
-    for found in filter(None, map(LABEL.fullmatch, summary.tags)):
-        yield f"{found[1].lower()}.{found[2].lower()}.{found[3]}"
+    yield from defined_in(summary.tags)
 
 
 def _report(kind: str, texts: Sequence[str]) -> None:

@@ -49,7 +49,7 @@ class _Mapping:
         self._container = container
         self._rules = rules
         self._around = around
-        self._settings = Settings(container.config)
+        self._settings = Settings(container.config, rules.meta_variables)
         self._routes = Routes(container.config)
         holder = around.holder or container
         self._is_published = any((holder.network_settings.ports or {}).values()) or holder.host_config.network_mode == "host"
@@ -78,12 +78,15 @@ class _Mapping:
             raise BadRequest("its name has a control character")
         routes.link(self._names())
         places = self._places(routes.labelled)
+        if routes.is_undecided:  # these labels may add ports, but take none away
+            places.open |= self._places(()).open
         routed = routes.choose_ports(places.lowest, places.open.keys() | places.on_loopback)
         self._note_closed(places, routed)
         found = self._of_ports(places, routed)
         if not places.is_in_network:
             routes.note_short_hosts()
-        tags = routes.tags(found.keys(), self._places(routes.labelled | routes.check_ports).open | places.open)
+        served = {port: each.name for port, (each, _) in found.items()}
+        tags = routes.tags(served, self._places(routes.labelled | routes.check_ports).open | places.open)
         instances = [(replace(each, tags=(*each.tags, *tags.get(port, ()))), checks) for port, (each, checks) in found.items()]
         if None in tags:
             instances.append((Service(f"{self._id}:labels", f"{self._name}-labels", tags=tuple(tags[None])), []))
@@ -94,7 +97,7 @@ class _Mapping:
         service, project = self._container.from_compose("service"), self._container.project
         in_docker = normal_name(f"{service}-{project}" if service and project else self._container.name)
         chosen = next(filter(None, (self._settings.only_for(port, "NAME") for port in (0, *sorted(self._settings.ports)))), "")
-        return Names(chosen or self._guess, in_docker, is_chosen=bool(chosen) or self._settings.has_routes)
+        return Names(chosen or self._guess, in_docker, is_chosen=bool(chosen), has_tagged_routes=self._settings.has_routes)
 
     def _places(self, routed: Collection[Port]) -> Places:
         return Places(self._container, self._around, self._rules, routed, self._settings.ports)
@@ -119,13 +122,14 @@ class _Mapping:
         named = {port for port in places.open if port[0] in self._settings.ports}
         ports = set(places.open) if self._wants_all_ports else (counted | routed | named) & places.open.keys()
         found: dict[Port, _Instance] = {}
-        for port in self._kept(ports, routed | named):
+        # The first port gets a shared SERVICE_ID. A port that does not change the others' names must not take their ID either.
+        for port in sorted(self._kept(ports, routed | named), key=lambda port: (port not in counted, port in places.on_loopback)):
             has_suffix = len(counted if port in counted else counted | ports) > 1
             try:
                 found[port] = self._instance(port, places.open[port], {each.id for each, _ in found.values()}, has_suffix=has_suffix)
             except BadRequest as error:
                 self.problems.append(str(error))
-        return found
+        return dict(sorted(found.items()))
 
     def _kept(self, ports: set[Port], named: set[Port]) -> list[Port]:
         kept = sorted(port for port in ports if not self._settings.get(port[0], "IGNORE"))

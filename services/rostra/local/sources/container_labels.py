@@ -36,6 +36,11 @@ _OPTIONS: Final = {
 """The checks on which each option has an effect."""
 _KNOWN: Final = frozenset({"NAME", "ID", "TAGS", "IGNORE", "CHECK_TTL", "CHECK_DEREGISTER_AFTER", *_PROBES, *_OPTIONS, *_SCRIPTS})
 _SETTING: Final = re.compile(r"SERVICE_(?:([0-9]{1,5})_)?(.+)", re.DOTALL)
+_OF_REGISTRATOR: Final = re.compile(r"SERVICE_(TAGS$|CHECK_|[0-9]+_)")
+"""Variables that no image sets for its own use."""
+_SECRET: Final = re.compile(r"PASS|PWD|SECRET|TOKEN|KEY|CREDENTIAL")
+"""No message advises to publish such a variable."""
+_ROUTE: Final = re.compile(r"traefik\.\w+\.(routers|services)\.", re.IGNORECASE)
 _FALSE: Final = frozenset({"", "false", "0", "no", "off"})
 
 Port = tuple[int, str]
@@ -43,26 +48,28 @@ Port = tuple[int, str]
 
 
 class Settings:
-    """Registrator's settings. ``ports`` are the inner ports that they name."""
+    """Registrator's settings. ``ports`` are the inner ports that they name. Only the ``meta_variables`` become metadata."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, meta_variables: Collection[str] = ()) -> None:
+        listed = {each.upper().removeprefix("SERVICE_") for each in meta_variables}
         variables = {key: value for key, _, value in (each.partition("=") for each in config.env or () if each.startswith("SERVICE_"))}
         labels = {key: value for key, value in (config.labels or {}).items() if key.startswith("SERVICE_")}
         self._values: dict[tuple[int, str], str] = {}
         """By port (0: all) and name."""
         self._unread: set[tuple[int, str]] = set()
         """Unknown variables that look like settings. Their values may be secrets."""
+        uses_variables = any(map(_OF_REGISTRATOR.match, variables))
         for given in (variables, labels):
             for key, value in given.items():
                 if found := _SETTING.fullmatch(key):
                     port, name = int(found[1] or 0), found[2].upper()
-                    if given is labels or name in _KNOWN:
+                    if given is labels or name in _KNOWN or name in listed:
                         self._values[port, name] = value.strip()  # a block of YAML ends with a line break
-                    elif port or name.startswith("CHECK_"):
+                    elif name.startswith("CHECK_") or ((port or uses_variables) and not _SECRET.search(name)):
                         self._unread.add((port, name))
         self.has_name = any(name == "NAME" and value for (_, name), value in self._values.items())
         self.ports = {port for port, _ in self._values if port}
-        self.has_routes = any(name == "TAGS" and "traefik." in value for (_, name), value in self._values.items())
+        self.has_routes = any(name == "TAGS" and _ROUTE.search(value) for (_, name), value in self._values.items())
         known = {(port, name) for (port, name), value in self._values.items() if value and name in _KNOWN and name != "IGNORE"}
         self.is_deliberate = bool(known if labels else known - {(0, "NAME"), (0, "ID")})
         """Whether they are clearly meant for registration. Many images set ``SERVICE_NAME`` for themselves."""
@@ -73,8 +80,10 @@ class Settings:
     def without_effect(self, served: Collection[Port]) -> Iterator[str]:
         """Names the settings that change nothing in the instances with these ports."""
         for port, name in sorted(self._unread - self._values.keys()):
-            why = "is no known setting of a check" if name.startswith("CHECK_") else "has no effect: write metadata as a label"
-            yield f"{_key(port, name)} {why}"
+            if name.startswith("CHECK_"):
+                yield f"{_key(port, name)} is no known setting of a check"
+            else:
+                yield f"{_key(port, name)} has no effect: add {name} to containers.meta_variables, or write it as a label"
         for (port, name), value in self._values.items():
             concerned = [each for each in served if port in (0, each[0])]
             if not concerned or value.lower() in _FALSE:

@@ -19,12 +19,13 @@ ROUTED_DRIVERS: Final = frozenset({"overlay", "macvlan", "ipvlan"})
 
 
 class Rules(Struct, frozen=True):
-    """``node`` and ``address`` are those of this node. The others are the settings ``containers.all`` and ``containers.network``."""
+    """``node`` and ``address`` are those of this node. The others are settings of the block ``containers``."""
 
     node: str
     address: str
     takes_all: bool = False
     network: str = ""
+    meta_variables: tuple[str, ...] = ()
 
 
 class Places:

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
+import socket
+import sys
 from collections.abc import Collection, Iterable
 from typing import Final
 
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.local.checks.udp import PROBE
 from rostra.local.records import STATED
 from rostra.local.sources.container_answers import Container
 from rostra.local.sources.feed import Group
@@ -18,6 +22,9 @@ CONNECT_S: Final = 5.0
 """Linux needs 3 s to find out that a neighbour is gone."""
 AT_ONCE: Final = 64
 """Most connections at the same time."""
+_POLL_S: Final = 0.25
+_RECVERR: Final = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
+"""Without this socket option, Linux reports no unreachable host for UDP. Python has its names only since 3.14."""
 
 
 def has_address(container: Container, address: str) -> bool:
@@ -44,13 +51,13 @@ def without_ports_of_machine(group: Group, address: str, owner: Container, *, sh
 
 
 async def closed_instances(groups: Iterable[Group], node_address: str) -> set[str]:
-    """Connects to each TCP instance, and returns the IDs of those whose port is certainly closed."""
-    services = iter([service for group in groups for service, _ in group.services if service.port and _is_tcp(service)])
+    """Tries each TCP or UDP instance, and returns the IDs of those whose port is certainly closed."""
+    services = iter([service for group in groups for service, _ in group.services if service.port and "sctp" not in service.tags])
     closed = set()
 
     async def connect() -> None:
         for service in services:
-            if await _is_closed(service, node_address):
+            if all([await _is_closed(service, each, node_address) for each in _transports(service)]):
                 closed.add(service.id)
 
     async with asyncio.TaskGroup() as tasks:
@@ -72,17 +79,38 @@ def with_closed(group: Group, closed: Collection[str]) -> Group:
     return replace(group, services=[(service, [turned(service, check) for check in checks]) for service, checks in group.services])
 
 
-def _is_tcp(service: Service) -> bool:
-    return "udp" not in service.tags and "sctp" not in service.tags
+def _transports(service: Service) -> tuple[str, ...]:
+    """Returns the protocols that an instance may have. The tag alone proves nothing: ``SERVICE_TAGS`` can give it to any port."""
+    if "udp" not in service.tags:
+        return ("tcp",)
+    return ("udp",) if service.id.endswith(":udp") else ("tcp", "udp")
 
 
-async def _is_closed(service: Service, node_address: str) -> bool:
+async def _is_closed(service: Service, transport: str, node_address: str) -> bool:
     try:
         async with asyncio.timeout(CONNECT_S):
-            _, writer = await asyncio.open_connection(service.address, service.port)
+            if transport == "udp":
+                await _exchange_datagram(service.address, service.port)
+            else:
+                _, writer = await asyncio.open_connection(service.address, service.port)
+                writer.transport.abort()
     except OSError as error:
         # A published port may still be forwarded to a container that is gone. At another address, a missing route proves nothing:
         # a machine never reaches its own containers in a macvlan network.
         return error.errno == errno.ECONNREFUSED or (error.errno == errno.EHOSTUNREACH and service.address == node_address)
-    writer.transport.abort()
     return False
+
+
+async def _exchange_datagram(address: str, port: int) -> None:
+    """Waits for an answer or an ``OSError``. It polls, because an error on a transport with ``_RECVERR`` crashes uvloop."""
+    with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as sender:
+        sender.setblocking(False)
+        if sys.platform == "linux":
+            sender.setsockopt(*_RECVERR[sender.family], 1)
+        sender.connect((address, port))
+        sender.send(PROBE)
+        while True:
+            with contextlib.suppress(BlockingIOError):
+                sender.recv(1)
+                return
+            await asyncio.sleep(_POLL_S)

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.errors import BadRequest
 from rostra.local.sources.container_answers import Config
@@ -18,7 +19,9 @@ from rostra.local.sources.container_labels import Port, check_texts
 
 LABEL: Final = re.compile(r"traefik\.(http|tcp|udp)\.(routers|services|middlewares)\.([^.]+)\.(.+)", re.IGNORECASE)
 RENAMED: Final = "_docker"
-"""Ends the name of a router that an agent of 0.4 links to another service. Traefik drops a router that has two definitions."""
+"""Ends the name of a router that an agent of 0.4 defines differently. Traefik drops a router that has two definitions."""
+BY_NAME: Final = "pool-by-name"
+"""Tag of an instance that is in Traefik's service of its chosen name, although no label says so. Traefik's own files may use it."""
 PORT: Final = "loadbalancer.server.port"
 
 _URL: Final = "loadbalancer.server.url"
@@ -37,7 +40,9 @@ class Names(Struct, frozen=True):
     in_docker: str
     """What the Docker provider calls it."""
     is_chosen: bool
-    """The owner has written settings for the catalog, and so expects its name in Traefik."""
+    """The owner has chosen the name in the catalog, and so expects it in Traefik."""
+    has_tagged_routes: bool
+    """``SERVICE_TAGS`` has routers or services. These are written for the catalog provider, so it fills in what they leave open."""
 
 
 class _Item(Struct):
@@ -50,6 +55,8 @@ class _Item(Struct):
     """Spelling and value, by the field's name in lower case."""
     port: Port | None = None
     """The inner port of a service."""
+    is_implied: bool = False
+    """No label names this service."""
 
     def get(self, field: str) -> str:
         return self.fields.get(field, ("", ""))[1]
@@ -91,6 +98,7 @@ class Routes:
         self._items: list[_Item] = []
         self._others: list[str] = []
         """The tags that belong to no item."""
+        self._names = Names("", "", is_chosen=False, has_tagged_routes=False)
         self.problems: list[str] = []
         self.is_enabled = self._is_set("traefik.enable")
         self.is_undecided = "traefik.enable" not in self._options and any(map(LABEL.fullmatch, self._labels))
@@ -103,6 +111,7 @@ class Routes:
     def link(self, names: Names) -> None:
         """Reads the labels, and adds the services and the links that the Docker provider would add. Raises ``BadRequest``."""
         check_texts(self._labels)
+        self._names = names
         items: dict[tuple[str, str, str], _Item] = {}
         for key, value in self._labels.items():
             if self.is_active and (found := LABEL.fullmatch(key)):
@@ -111,13 +120,13 @@ class Routes:
             else:
                 self._others.append(f"{key}={value}")
         self._items = list(items.values())
-        if not self.is_active or (names.is_chosen and not items):
+        if not self.is_active or ((names.is_chosen or names.has_tagged_routes) and not items):
             return
         for service in self._all("services"):
             service.port = service.port_in(PORT)
         self.labelled = {each.port for each in self._items if each.port}
         protocols = {each.protocol for each in self._items if each.kind != "middlewares" or each.protocol == "http"}
-        for protocol in sorted(protocols or {"http"}):
+        for protocol in () if names.has_tagged_routes else sorted(protocols or {"http"}):
             self._link(protocol, names)
         if self._is_set("traefik.docker.allownonrunning"):
             self.problems.append("traefik.docker.allownonrunning has no effect: routes end with their container. Remove it")
@@ -155,11 +164,15 @@ class Routes:
                 if found := _SHORT_HOST.fullmatch(item.get(field)):
                     self.problems.append(f"{item.key(field)}: only its own network knows {found[1]}. Write a full name or an address")
 
-    def tags(self, served: Collection[Port], places: Mapping[Port, tuple[str, int]]) -> dict[Port | None, list[str]]:
-        """Returns the tags of the instances, whose inner ports are ``served``. Under None are those that none of them can carry."""
-        if not self._items:
+    def tags(self, served: Mapping[Port, str], places: Mapping[Port, tuple[str, int]]) -> dict[Port | None, list[str]]:
+        """Returns the tags of the instances, whose names are in ``served``. Under None are those that none of them can carry."""
+        if not self._items or (self._names.has_tagged_routes and not self._all("services")):
             ports = sorted(served, key=lambda port: (port[1] != "tcp", port))
-            return dict.fromkeys(ports[:1] if self.is_enabled else ports, self._others)
+            if ports and self.is_enabled and not self._names.has_tagged_routes:
+                name = normal_name(served[ports[0]])
+                self._note_default_rule(name, router=name)
+            tags = sorted([*self._others, *(tag for each in self._items for tag in each.tags())])
+            return dict.fromkeys(ports[:1] if self.is_enabled else ports, tags)
         services = {(each.protocol, each.name): each for each in self._all("services")}
         shares: dict[Port | None, list[_Item]] = {}
         loose = []
@@ -175,10 +188,30 @@ class Routes:
             carriers = [port for port, items in shares.items() if any(each.protocol == protocol for each in items)]
             for port in carriers or [None]:
                 shares.setdefault(port, []).extend(each for each in loose if each.protocol == protocol)
-        return {
-            port: sorted([*self._others, *_placeholders(items), *(tag for each in items for tag in each.tags())])
-            for port, items in shares.items()
-        }
+        return {port: sorted(self._tags_of(items, served[port] if port else "")) for port, items in shares.items()}
+
+    def _tags_of(self, items: Collection[_Item], name: str) -> Iterator[str]:
+        """``name`` is that of the instance; empty for the one without a port."""
+        names, name = self._names, normal_name(name)
+        yield from self._others
+        for item in items:
+            yield from item.tags()
+        if names.has_tagged_routes:
+            return
+        yield from _placeholders(items)
+        for item in items:
+            if (item.protocol, item.kind) == ("http", "routers") and not item.get("rule"):
+                self._note_default_rule(name, router=item.name.removesuffix(RENAMED))
+        if names.is_chosen and (implied := [each for each in items if each.is_implied]):
+            yield BY_NAME
+            for service in implied:
+                if name not in (service.name, names.in_docker):
+                    yield from replace(service, name=name).tags()
+
+    def _note_default_rule(self, name: str, router: str) -> None:
+        if name != self._names.in_docker:
+            difference = f"its default rule has the name {name or 'in the catalog'}, not {self._names.in_docker}"
+            self.problems.append(f"{difference}: set traefik.http.routers.{router}.rule")
 
     def _link(self, protocol: str, names: Names) -> None:
         routers, services = self._all("routers", protocol), self._all("services", protocol)
@@ -187,7 +220,7 @@ class Routes:
         if is_implied:
             # With a chosen name, the same routers make replicas, whatever their projects and containers are called.
             pool = "-".join([own_name, *(each.name for each in routers[:1])]) if names.is_chosen else names.in_docker
-            services = [_Item(protocol, "services", pool)]
+            services = [_Item(protocol, "services", pool, is_implied=True)]
             self._items += services
             if pool != names.in_docker:
                 self._items.append(_Item(protocol, "services", names.in_docker))
@@ -197,19 +230,19 @@ class Routes:
             routers = [_Item(protocol, "routers", own_name if names.is_chosen else names.in_docker)]
             self._items += routers
         for router in routers:
-            if protocol == "http" and not router.get("rule") and not names.is_chosen and own_name != names.in_docker:
-                self.problems.append(f"its default rule has the name {own_name}, not {names.in_docker}: set {router.key('rule')}")
+            is_translated = any(_OF_DOCKER.search(value) for field, (_, value) in router.fields.items() if REFERENCE.fullmatch(field))
             if is_implied and is_relinked and _local(router.get("service")) == own_name:  # only the catalog provider has that service
                 if not names.is_chosen:
                     self.problems.append(f"it has no label for the service {own_name}: remove {router.key('service')}")
             elif router.get("service"):
+                router.name += RENAMED if is_translated else ""
                 continue
             if len(services) > 1:
                 self.problems.append(f"it has several services: set {router.key('service')}")
                 self._items.remove(router)
             else:
                 router.put("service", first)
-                router.name += RENAMED if is_relinked else ""
+                router.name += RENAMED if is_relinked or is_translated else ""
 
     def _publish(self, service: _Item, inner: Port, places: Mapping[Port, tuple[str, int]]) -> None:
         """Replaces the inner ports. Replicas must have equal settings, so the instance's own port is left out where that is possible."""

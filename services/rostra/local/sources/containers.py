@@ -25,6 +25,7 @@ from rostra.local.sources.container_clashes import Clashes
 from rostra.local.sources.container_instances import group_of
 from rostra.local.sources.container_places import Rules
 from rostra.local.sources.container_reach import closed_instances, has_address, with_closed, without_ports_of_machine
+from rostra.local.sources.container_references import defined_by, left_to_docker, needed_by
 from rostra.local.sources.container_surroundings import surroundings_of
 from rostra.local.sources.feed import Group, Receiver, doubted
 
@@ -63,11 +64,11 @@ class Containers:
         self._rules = rules
 
     async def run(self, receiver: Receiver) -> None:
-        known = _Known(self._rules.address, receiver)
+        known = _Known(self._rules.address, receiver, self._clashes)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(known.probe_in_silence(), name="containers: ports")
             if self._clashes is not None:
-                tasks.create_task(self._clashes.run(known.groups.values), name="containers: clashes")
+                tasks.create_task(self._clashes.run(known.wanted, known.redefine), name="containers: clashes")
             while True:
                 try:
                     await _Connection(self._engine, self._rules, known).run()
@@ -79,7 +80,7 @@ class Containers:
 class _Known:
     """What is known of the containers, across connections. Passes it to the receiver."""
 
-    def __init__(self, node_address: str, receiver: Receiver) -> None:
+    def __init__(self, node_address: str, receiver: Receiver, clashes: Clashes | None) -> None:
         self.groups: dict[str, Group] = {}
         """Every living container by ID, also those without instances."""
         self.containers: dict[str, Container] = {}
@@ -87,6 +88,13 @@ class _Known:
         self.surroundings: dict[str, Surroundings] = {}
         self._node_address = node_address
         self._receiver = receiver
+        self._clashes = clashes
+        self._needed: dict[str, set[str]] = {}
+        """Traefik's items that a container expects from others, by its ID."""
+        self._defined: dict[str, set[str]] = {}
+        """Traefik's items that a container defines, by its ID. They count before the catalog has them."""
+        self._left: dict[str, tuple[Group, set[str], Group]] = {}
+        """The last arguments and result of ``left_to_docker``, by ID. Each event delivers all groups."""
         self._owner: tuple[str, Container] | None = None
         """The container that has the node's address, with its ID. Then the agent runs in a container, without the host's network."""
         self._is_silent = asyncio.Event()
@@ -99,6 +107,26 @@ class _Known:
         if has_address(container, self._node_address):
             self._owner = container_id, container
 
+    def put(self, container_id: str, group: Group | None) -> None:
+        """Stores the group as the last one: if two have one name for a moment, the later one counts. None: the container has ended."""
+        for table in (self.groups, self._needed, self._defined, self._left):
+            table.pop(container_id, None)
+        if group is None:
+            return
+        self.groups[container_id] = group
+        self._defined[container_id] = defined_by(group)
+        if group.services and (needed := needed_by(self.containers[container_id], group)):
+            self._needed[container_id] = needed
+
+    async def look_up(self, container: Container) -> None:
+        """Reads the catalog if the container's tags depend on it. Tags that differ from a replica's make Traefik drop the route."""
+        if self._clashes is not None and any("@docker" in value for value in (container.config.labels or {}).values()):
+            await self._clashes.refresh()
+
+    def redefine(self) -> None:
+        if self._needed:
+            self.amend()
+
     def guests_of(self, container_id: str) -> list[str]:
         """Returns the containers that use the network of this one. Docker keeps a name if it was given one."""
         holder = self.containers.get(container_id)
@@ -109,7 +137,7 @@ class _Known:
     def deliver(self) -> None:
         self._is_silent.clear()
         self._closed.clear()
-        self._receiver.deliver(self._wanted())
+        self._receiver.deliver(self.wanted())
 
     def fail(self, error: Exception) -> None:
         why = "timed out" if isinstance(error, TimeoutError) else reason(error)
@@ -117,7 +145,7 @@ class _Known:
         self._is_silent.set()
 
     def amend(self) -> None:
-        self._receiver.amend(with_closed(group, self._closed) for group in self._wanted())
+        self._receiver.amend(with_closed(group, self._closed) for group in self.wanted())
 
     async def probe_in_silence(self) -> None:
         """Runs until it is cancelled. An engine that has crashed reports the end of no container."""
@@ -126,13 +154,22 @@ class _Known:
             await asyncio.sleep(PROBE_S)
             if not self._is_silent.is_set():
                 continue
-            closed = await closed_instances(self._wanted(), self._node_address)
+            closed = await closed_instances(self.wanted(), self._node_address)
             if self._is_silent.is_set():
                 self._closed = closed
                 self.amend()
 
-    def _wanted(self) -> list[Group]:
-        return [self._reachable(container_id, group) for container_id, group in self.groups.items() if group.services or group.problem]
+    def wanted(self) -> list[Group]:
+        groups = {key: self._reachable(key, group) for key, group in self.groups.items() if group.services or group.problem}
+        if self._clashes is not None and self._clashes.defined is not None:
+            missing = {item for needed in self._needed.values() for item in needed} - self._clashes.defined
+            missing.difference_update(*self._defined.values())
+            for key, needed in self._needed.items():
+                if items := needed & missing:
+                    if key not in self._left or self._left[key][:2] != (groups[key], items):
+                        self._left[key] = groups[key], items, left_to_docker(groups[key], items)
+                    groups[key] = self._left[key][2]
+        return list(groups.values())
 
     def _reachable(self, container_id: str, group: Group) -> Group:
         if self._owner is None or not group.services:
@@ -281,6 +318,7 @@ class _Connection:
                     return None
                 async with asyncio.timeout(INSPECT_S):
                     around = await surroundings_of(container, self._engine)
+                await self._known.look_up(container)
                 before = self._known.containers.get(container_id)
                 self._known.keep(container_id, container, around)
                 if container != before:
@@ -304,15 +342,13 @@ class _Connection:
 
     def _note(self, container_id: str, group: Group | None) -> None:
         is_news = group != self._groups.get(container_id)
+        if is_news:
+            self._known.put(container_id, group)
         if group is None:
-            self._groups.pop(container_id, None)
             if container_id in self._known.containers:
                 self._look_at_guests(container_id)
                 del self._known.containers[container_id], self._known.surroundings[container_id]
             self._signals.pop(container_id, None)
-        elif is_news:
-            self._groups.pop(container_id, None)  # if two have one name for a moment, the later one counts
-            self._groups[container_id] = group
         if self._awaited and container_id in self._awaited:
             self._awaited.remove(container_id)
             is_news = True

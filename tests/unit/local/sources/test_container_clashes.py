@@ -32,6 +32,16 @@ async def test_a_router_with_two_definitions_is_named() -> None:
 
 
 async def test_a_reference_to_a_container_that_is_not_registered_is_named() -> None:
-    user = {"traefik.http.routers.front.middlewares": "a@file, zip@docker"}
+    user = {"traefik.http.routers.front.middlewares": "a@file, zip@consulcatalog"}
     assert await between(user, {"traefik.http.middlewares.zip.compress": "true"}) == {}
     assert await between(user, {}) == {"route_clash": ["container shop-front-1: no registered container defines http.middlewares.zip."]}
+
+
+async def test_a_chosen_name_that_a_stranger_gives_to_its_service_is_named() -> None:
+    chosen = {"SERVICE_80_NAME": "db", "traefik.tcp.routers.db.rule": "HostSNI(`*`)"}
+    assert await between(chosen, chosen) == {}
+    found = await between(chosen, {"traefik.tcp.services.db.loadbalancer.server.port": "80"})
+    assert found == {"route_clash": ["container shop-front-1: by its SERVICE_NAME, it gets requests for tcp.services.db of front."]}
+    namesake = {"SERVICE_80_NAME": "db", "traefik.tcp.routers.other.rule": "HostSNI(`*`)"}
+    assert await between(chosen, namesake) == {}
+    assert "route_clash" in await between(chosen, namesake | {"traefik.tcp.services.db.loadbalancer.server.port": "80"})

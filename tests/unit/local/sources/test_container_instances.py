@@ -159,7 +159,7 @@ def test_a_port_for_a_second_protocol_does_not_rename_the_first() -> None:
 
 def test_a_service_without_a_router_gets_none_from_traefik() -> None:
     found = routes(mapped(recorded("shop-front-1", {PORT("admin"): "9090", "traefik.http.routers.front.service": "front@docker"})))
-    assert "routers.front.service=front@consulcatalog" in found["front-80"]
+    assert "routers.front_docker.service=front@consulcatalog" in found["front-80"]
     assert found["front-9090"][1:] == ["routers.rostra-none.service=noop@internal", "services.admin.loadbalancer.passhostheader=true"]
 
 
@@ -256,3 +256,36 @@ def test_a_large_range_of_ports_does_not_cost_the_others() -> None:
     answer["NetworkSettings"]["Ports"] |= {f"{number}/udp": [{"HostPort": str(number)}] for number in range(1000, 2000)}
     group = mapped(answer)
     assert (places(group), "more than 64 ports" in group.problem) == ([f"web-80 n1:web:80 {HERE}:8080"], True)
+
+
+def test_a_port_for_a_second_protocol_does_not_take_the_id_of_the_first() -> None:
+    group = mapped(recorded("shop-front-1", {PORT("front"): "9090", "traefik.tcp.routers.a.rule": "HostSNI(`*`)", "SERVICE_ID": "mine"}))
+    assert [(each.id, each.name) for each, _ in group.services] == [("mine:80", "front-80"), ("mine", "front")]
+    group = mapped(recorded("host", {"SERVICE_53_TAGS": "a", "traefik.udp.services.a.loadbalancer.server.port": "53"}))
+    assert [(each.id, each.name) for each, _ in group.services] == [("n1:host:53", "cache"), ("n1:host:53:udp", "cache-53")]
+
+
+def test_only_listed_variables_are_metadata_and_the_setting_is_named() -> None:
+    answer = recorded("web")
+    answer["Config"]["Env"] = ["SERVICE_REGION=us2", "SERVICE_PASSWORD=secret"]
+    assert mapped(answer) == mapped(recorded("web")), "nothing says that they are meant for the catalog"
+    answer["Config"]["Env"].append("SERVICE_TAGS=a")
+    assert mapped(answer).problem == "SERVICE_REGION has no effect: add REGION to containers.meta_variables, or write it as a label"
+    answer["Config"]["Env"].append("SERVICE_80_SNI=on")
+    group = mapped(answer, meta_variables=("region", "SERVICE_SNI"))
+    assert (group.services[0][0].meta, group.problem) == ({"region": "us2", "sni": "on"}, "")
+
+
+@pytest.mark.parametrize("labels", [{}, {PORT("a"): "80"}, {"traefik.http.routers.shop.tls": "true"}])
+def test_a_default_rule_with_a_chosen_name_is_named_if_it_differs(labels: dict[str, str]) -> None:
+    labels = {"traefik.enable": "true", **labels}
+    assert mapped(recorded("web", labels)).problem == ""
+    problem = mapped(recorded("web", {**labels, "SERVICE_NAME": "shop"})).problem
+    assert problem == "its default rule has the name shop, not web: set traefik.http.routers.shop.rule"
+
+
+@pytest.mark.parametrize("key", ["middlewares.a.compress", "routers.a.tls", "services.a.loadbalancer.sticky.cookie"])
+def test_routes_in_registrators_tags_get_no_further_router_or_service(key: str) -> None:
+    labels = {"traefik.enable": "true", "SERVICE_NAME": "shop", "SERVICE_TAGS": "traefik.http.routers.a.rule=Host(`a`)"}
+    group = mapped(recorded("web", {**labels, f"traefik.http.{key}": "true"}))
+    assert (routes(group), group.problem) == ({"shop": ["routers.a.rule=Host(`a`)", f"{key}=true"]}, "")

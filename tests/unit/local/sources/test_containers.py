@@ -10,11 +10,14 @@ from pathlib import Path
 
 import pytest
 
+from rostra.common.model.catalog import Service
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker_engine import DockerEngine
 from rostra.local.sources.container_places import Rules
+from rostra.local.sources.container_reach import closed_instances
 from rostra.local.sources.containers import AGAIN_S, INSPECT_S, LIST_S, PROBE_S, RECONNECT_S, Containers
 from rostra.local.sources.feed import Group
+from tests.support.pressure import stretched
 from tests.support.virtual_time import skip
 from tests.support.waiting import until
 
@@ -227,16 +230,15 @@ async def test_in_a_silence_a_closed_port_is_critical_until_the_engine_is_back(
     engine: RecordedEngine, folder: Path, ports: dict[str, socket.socket]
 ) -> None:
     ports["b"].listen()
-    engine.add("udp")["NetworkSettings"]["Ports"] = {"80/udp": [{"HostPort": str(ports["a"].getsockname()[1])}]}
     async with following(engine, folder) as seen:
         (folder / "engine").rename(folder / "away")
         engine.announce("health_status", "a")
         await until(lambda: bool(seen.failure))
         await skip(PROBE_S)
-        await until(seen.has(a="critical", b="passing", udp="passing"))
+        await until(seen.has(a="critical", b="passing"))
         assert seen.failure
         (folder / "away").rename(folder / "engine")
-        await until(seen.has(a="passing", b="passing", udp="passing"))
+        await until(seen.has(a="passing", b="passing"))
         assert not seen.failure
 
 
@@ -252,3 +254,14 @@ async def test_an_agent_in_a_container_does_not_take_its_address_for_the_machine
         assert {name for name, status in found.items() if status == "passing"} == registered
         assert found["host"].startswith("the agent needs network_mode: host")
         assert found["host"].endswith("192.0.2.3 is not the machine's, but that of the container agent")
+
+
+async def test_a_udp_port_is_closed_only_if_the_machine_says_so(ports: dict[str, socket.socket], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.local.sources.container_reach.CONNECT_S", stretched(0.5))
+    ports["a"].listen()
+    with socket.socket(type=socket.SOCK_DGRAM) as silent, socket.socket(type=socket.SOCK_DGRAM) as closed:
+        silent.bind((RULES.address, 0))
+        closed.connect(silent.getsockname())  # it keeps its port, and refuses all other senders
+        sockets = {"silent:udp": silent, "closed:udp": closed, "tcp-with-the-tag": ports["a"]}
+        services = [Service(key, "a", tags=("udp",), address=RULES.address, port=each.getsockname()[1]) for key, each in sockets.items()]
+        assert await closed_instances([Group("a", [(each, []) for each in services])], RULES.address) == {"closed:udp"}

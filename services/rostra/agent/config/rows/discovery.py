@@ -47,6 +47,8 @@ DISCOVERY = (
     Key(WORKS, "containers.all", BOOL, False, "Also register containers without labels, if they publish a port.", field="containers.all"),
     Key(WORKS, "containers.network", STRING, "", "Register a container's address in this network, and its inner ports.",
         field="containers.network"),
+    Key(WORKS, "containers.meta_variables", STRINGS, (), "Variables of containers that become metadata, such as REGION for SERVICE_REGION.",
+        field="containers.meta_variables"),
     Key(WORKS, "containers.token", Kind.SECRET, "", "Secret of the token that registers containers; by default that for services of "
         "configuration files.", field="containers.token", secret=True),
     Key(WORKS, "discovery_max_stale", DURATION, 0.0, "Reads of catalog and health that name no consistency are stale reads, until the "

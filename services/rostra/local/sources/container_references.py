@@ -1,0 +1,57 @@
+"""Decides which of Traefik's providers a reference ``NAME@docker`` means. Pure.
+
+It is the catalog's, if a registered container defines the item. Otherwise the reference stays: Traefik may run its Docker provider too.
+An item is written like ``http.middlewares.zip``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+
+from msgspec.structs import replace
+
+from rostra.local.sources.container_answers import Container
+from rostra.local.sources.container_routes import LABEL, REFERENCE
+from rostra.local.sources.feed import Group
+
+
+def defined_in(tags: Iterable[str]) -> set[str]:
+    return {f"{found[1].lower()}.{found[2].lower()}.{found[3]}" for found in map(LABEL.fullmatch, tags) if found}
+
+
+def defined_by(group: Group) -> set[str]:
+    return defined_in(tag for service, _ in group.services if "traefik.enable=false" not in service.tags for tag in service.tags)
+
+
+def references(key: str, value: str, provider: str) -> Iterator[str]:
+    """Yields the items that a label expects from a provider."""
+    found = LABEL.fullmatch(key)
+    if found and REFERENCE.fullmatch(field := found[4].lower()):
+        for name, _, named_provider in (each.strip().partition("@") for each in value.split(",")):
+            if named_provider == provider:
+                yield f"{found[1].lower()}.{'middlewares' if 'middlewares' in field else 'services'}.{name}"
+
+
+def needed_by(container: Container, group: Group) -> set[str]:
+    """Returns the items of other containers that the labels name with ``@docker``, and the instances with ``@consulcatalog``."""
+    written = {item for key, value in (container.config.labels or {}).items() for item in references(key, value, "docker")}
+    if not written:
+        return written
+    tags = (tag.partition("=") for service, _ in group.services for tag in service.tags)
+    return written & {item for key, _, value in tags for item in references(key, value, "consulcatalog")} - defined_by(group)
+
+
+def left_to_docker(group: Group, items: Collection[str]) -> Group:
+    """Gives the references to these items their ``@docker`` back, and says so."""
+
+    def as_written(tag: str) -> str:
+        key, equals, value = tag.partition("=")
+        parts = (
+            each.replace("@consulcatalog", "@docker") if next(references(key, each, "consulcatalog"), "") in items else each
+            for each in value.split(",")
+        )
+        return key + equals + ",".join(parts)
+
+    problem = f"only Traefik's Docker provider can know {', '.join(sorted(items))}: register the container that defines it, or use @file"
+    services = [(replace(service, tags=tuple(map(as_written, service.tags))), checks) for service, checks in group.services]
+    return Group(group.name, services, "; ".join(filter(None, (problem, group.problem))))
