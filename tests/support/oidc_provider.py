@@ -26,8 +26,8 @@ FOLDER: Final = Path(os.environ.get("ROSTRA_OIDC_PROVIDER") or Path.home() / ".c
 CLIENT_ID: Final = "rostra"
 CLIENT_SECRET: Final = "client secret: 100% +of/the=tests"
 USERS: Final[Mapping[str, Mapping[str, Any]]] = {
-    "ada": {"email": "ada@example.org", "groups": ["ops", "staff"]},
-    "bob": {"email": "bob@example.org", "groups": ["staff"]},
+    "ada": {"email": "ada@example.org", "email_verified": True, "groups": ["ops", "staff"]},
+    "bob": {"email": "bob@example.org", "email_verified": True, "groups": ["staff"]},
 }
 """The claims of each login name."""
 PROGRAM: Final = """
@@ -36,7 +36,7 @@ import Provider from "oidc-provider";
 const { host, port, client, users, userInfoOnly } = JSON.parse(process.argv[1]);
 const provider = new Provider(`http://${host}:${port}`, {
   clients: [client],
-  claims: { openid: ["sub"], email: ["email"], groups: ["groups"] },
+  claims: { openid: ["sub"], email: ["email", "email_verified"], groups: ["groups"] },
   conformIdTokenClaims: userInfoOnly,
   cookies: { keys: ["of the tests"] },
   pkce: { required: () => true },
