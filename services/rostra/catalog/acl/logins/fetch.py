@@ -34,12 +34,21 @@ class Page(Struct, frozen=True):
     status: int
     body: bytes
     location: str = ""
+    challenge: str = ""
+    """The header ``WWW-Authenticate``."""
+
+    @property
+    def is_success(self) -> bool:
+        return 200 <= self.status < 300
+
+    @property
+    def status_text(self) -> str:
+        return f"{self.status} {HTTPStatus(self.status).phrase}" if self.status in set(HTTPStatus) else str(self.status)
 
     def json(self) -> dict[str, Any]:
         """The JSON object of a successful answer. Raises ``Unavailable`` for any other answer."""
-        if not 200 <= self.status < 300:
-            phrase = HTTPStatus(self.status).phrase if self.status in set(HTTPStatus) else ""
-            raise Unavailable(f"{self.status} {phrase}".rstrip())
+        if not self.is_success:
+            raise Unavailable(self.status_text)
         try:
             return json.decode(self.body, type=dict[str, Any])
         except (DecodeError, UnicodeDecodeError, RecursionError):
@@ -106,4 +115,5 @@ async def _exchange(target: Target, context: ssl.SSLContext | None, request: byt
         raise ExchangeError(f"the answer is longer than {MAX_BYTES} bytes")
     if not response.is_complete:
         raise ExchangeError("the body is malformed, or the connection was closed too early")
-    return Page(target, response.status, response.tail.data, response.headers.get("location", ""))
+    headers = response.headers
+    return Page(target, response.status, response.tail.data, headers.get("location", ""), headers.get("www-authenticate", ""))
