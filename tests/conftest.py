@@ -84,6 +84,7 @@ SLOW = (
     "process/cluster/test_partition_of_three.py", "interop/stack/test_nomad.py", "interop/stack/test_vault.py",
     "process/admission/test_life.py", "process/faults/test_moved.py", "process/cluster/test_datacenter_cuts.py",
     "process/cluster/test_well.py", "process/admission/test_on_etcd.py", "process/etcd/test_secure_cluster.py",
+    "interop/patroni/test_scene.py",
 )  # fmt: skip
 """Files that take over a minute, and one folder, the longest first."""
 ONE_PROCESS = "tests/browser"

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import httpx
 import pytest
+import yaml
 
 from tests.support.ports import free_port
 
@@ -39,12 +40,12 @@ def binaries() -> Path:
 class Member:
     """One PostgreSQL server with its Patroni, which asks the agent at ``consul`` who leads."""
 
-    def __init__(self, folder: Path, name: str, host: str, consul: str) -> None:
+    def __init__(self, folder: Path, name: str, host: str, consul: str, api_port: int = 0) -> None:
         self.name = name
         self._folder = folder
         self._binaries = binaries()
         self._host, self._port = host, free_port(host)
-        self._api = f"{host}:{free_port(host)}"
+        self._api = f"{host}:{api_port or free_port(host)}"
         self._config = folder / f"{name}.json"
         self._config.write_text(json.dumps(self._settings(consul)))
         self._process: subprocess.Popen[bytes] | None = None
@@ -72,6 +73,14 @@ class Member:
                 "pg_hba": ["local all all trust", "host all all 127.0.0.0/8 trust", "host replication copier 127.0.0.0/8 trust"],
             },
         }
+
+    def configure(self, recipe: str, **times_s: int) -> None:
+        """Takes the lines of ``rostra grant`` in place of its own, but keeps its agent. ``times_s`` replace Patroni's times."""
+        own = json.loads(self._config.read_text())
+        settings = own | yaml.safe_load(recipe)
+        settings["consul"]["host"] = "{host}:{port}".format(**own["consul"])
+        settings["bootstrap"]["dcs"] |= times_s
+        self._config.write_text(json.dumps(settings))
 
     def start(self) -> None:
         user: Mapping[str, Any] = {"user": USER, "group": pwd.getpwnam(USER).pw_gid, "extra_groups": []} if IS_ROOT else {}
@@ -117,13 +126,15 @@ class Member:
 
 
 @contextmanager
-def members(consul: str, hosts: Sequence[str]) -> Iterator[Sequence[Member]]:
-    """One on each host, not started yet; killed at the end. Their logs are added to whatever goes wrong."""
+def members(consul: str | Sequence[str], hosts: Sequence[str], api_port: int = 0) -> Iterator[Sequence[Member]]:
+    """One on each host, not started yet; killed at the end. Their logs are added to whatever goes wrong. ``consul`` is the agent of
+    all, or one agent for each."""
+    agents = [consul] * len(hosts) if isinstance(consul, str) else consul
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="patroni-", ignore_cleanup_errors=True)))
         if IS_ROOT:
             os.chown(folder, pwd.getpwnam(USER).pw_uid, -1)
-        every = [Member(folder, f"p{number}", host, consul) for number, host in enumerate(hosts, 1)]
+        every = [Member(folder, f"p{number}", host, agents[number - 1], api_port) for number, host in enumerate(hosts, 1)]
         for member in every:
             stack.callback(member.kill)
         try:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from typing import Final
@@ -17,22 +18,30 @@ from tests.support.consul import agent_command
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ...process.admission.granted import SecureCluster, secure_cluster
+from ...process.admission.granted import Grant, SecureCluster, secure_cluster
 from ...process.harness.http import Api
 from ...process.harness.names import Resolver
 from ...process.harness.program import Program, this_rostra
 from ...process.harness.running import Running
 from .isolation import own_folder
-from .programs import AGENT, LIMIT_S
+from .programs import AGENT, LIMIT_S, from_guide
 
 DNS: Final = Resolver("127.0.0.1", 8600)
 with_and_without_acl: Final = pytest.mark.parametrize("has_acl", [False, True], ids=["open", "secure"])
 
 
-def cluster_of_init(*flags: str) -> AbstractContextManager[SecureCluster]:
+def cluster_of_init(*flags: str, servers: int = 1) -> AbstractContextManager[SecureCluster]:
     """Its client is at ``AGENT``."""
     ports = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
-    return secure_cluster(own_folder() / "cluster", *flags, client_host="127.0.0.1", ports=ports)
+    return secure_cluster(own_folder() / "cluster", *flags, servers=servers, client_host="127.0.0.1", ports=ports)
+
+
+def grant_by_guide(cluster: SecureCluster, name: str) -> Grant:
+    """Runs the block of the guide to programs that ends with ``rostra grant NAME``."""
+    _, *before, last = map(shlex.split, from_guide(f"rostra grant {name} ").splitlines())
+    for words in before:
+        cluster.client.cli(*words[1:])
+    return cluster.grant(*last[last.index("-program") + 1 :], name=name)
 
 
 @contextmanager
