@@ -82,6 +82,15 @@ def test_the_agent_of_the_guide_registers_what_another_machine_reaches_and_retur
         assert one.run("busybox", "wget", "-qO-", f"{address}:8081/etc/hostname") == container[:12]
         wait_for("the agent is healthy", lambda: health(two) == ["healthy"])
 
+        token = (one.folder / "data/admin.env").read_text().partition("TOKEN=")[2].split()[0]
+        session = json.loads(curl(two, "/v1/session/create", "-XPUT", token=token))["ID"]
+        assert curl(two, f"/v1/kv/lock?acquire={session}", "-XPUT", token=token) == "true"
+        before = curl(one, "/v1/catalog/service/web", "--fail", token=token)
+        two.engine("restart", agents(two)[0]["Id"])
+        wait_for("the agent is healthy again", lambda: health(two) == ["healthy"])
+        assert session in curl(one, "/v1/kv/lock", token=token)
+        assert curl(one, "/v1/catalog/service/web", token=token) == before, "the instances were not registered anew"
+
         two.shut_down_engine()
         wait_for("none is in DNS", lambda: in_dns(one, "web") == [])
         two.start_engine()
