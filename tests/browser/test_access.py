@@ -71,10 +71,32 @@ def test_settings_say_whose_token_it_is_and_forget_it(visitor: Visitor) -> None:
     expect(visitor.page.get_by_text("This token is not accepted")).to_be_visible()
 
 
-def test_an_empty_list_without_a_token_says_why(visitor: Visitor) -> None:
+def test_a_pasted_link_is_a_login_page_and_then_opens_with_the_menu_of_the_token(visitor: Visitor, guarded: Deployment) -> None:
+    page, menu = visitor.page, visitor.page.locator("header nav a")
+    guarded.api.put("/v1/kv/shop/size", 4).raise_for_status()
+    visitor.allow("status of 404")
+    visitor.open("dc1/kv/shop/size")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Login")
+    expect(menu).to_have_count(0)
+    visitor.check_accessibility()
+    page.get_by_label("Secret ID").fill("wrong")
+    visitor.click("Use this token")
+    expect(page.get_by_role("alert")).to_contain_text("not accepted")
+    page.get_by_label("Secret ID").fill(READER)
+    visitor.click("Use this token")
+    expect(page.locator("pre.value")).to_have_text("4")
+    expect(menu).to_have_text(["Now", "Changes", "Keys", "Locks", "Access"])
+    visitor.click("Forget the token")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Login")
+
+
+def test_unknown_rights_hide_no_page(visitor: Visitor) -> None:
+    visitor.allow("status of 500")
+    visitor.page.route("**/v1/console/rights*", lambda route: route.fulfill(status=500, body="No cluster leader"))
     for path in ("dc1/kv/", "dc1/locks", "dc1/services"):
         visitor.open(path)
         expect(visitor.page.get_by_text("No token is entered, so you see what everyone may see.")).to_be_visible()
+    expect(visitor.page.get_by_role("link", name="Status")).to_be_visible()
 
 
 def test_why_a_request_is_refused(visitor: Visitor) -> None:

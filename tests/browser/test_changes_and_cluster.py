@@ -3,6 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
+from ..process.harness.deployment import Deployment
 from .visitor import Visitor
 
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -42,3 +43,15 @@ def test_every_page_says_how_many_servers_may_fail_and_one_click_why(visitor):
     expect(visitor.page.get_by_role("row", name="here leader")).to_contain_text("well")
     upkeep = visitor.page.get_by_role("table", name="Certificates, gossip keys and backups").locator("tbody tr")
     expect(upkeep).to_contain_text(["No node has a certificate that ends soon.", "gossip is not encrypted.", "no server has -backup-to"])
+
+
+def test_a_busy_key_is_one_of_the_last_changes(visitor: Visitor, agent: Deployment) -> None:
+    for number, key in enumerate(["busy", "rare", *["busy"] * 25]):
+        agent.api.put(f"/v1/kv/{key}", number).raise_for_status()
+    visitor.open()
+    lines = visitor.page.locator(".changes li")
+    expect(lines).to_have_count(5)
+    expect(lines).to_contain_text(["busy written", "rare written"])
+    expect(lines.filter(has_text="busy")).to_have_count(1)
+    visitor.click("All changes")
+    expect(lines.filter(has_text="busy")).to_have_count(26)

@@ -791,7 +791,7 @@ class GetOverviewResponse(_message.Message):
 
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Change]:
-        """The last five changes."""
+        """The last five changes. Of each key, only its last change counts."""
 
     @_builtins.property
     def gone(self) -> _containers.RepeatedCompositeFieldContainer[Global___Problem]:

@@ -14,7 +14,7 @@ from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Handler, R
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.console.events import gzipped, plain
-from rostra.gateway.console.hidden import filter_headers
+from rostra.gateway.console.hidden import filter_headers, readable_by
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
@@ -109,9 +109,15 @@ class ConsoleEndpoints(Subject):
                   answers_unchecked=True),
             route("/v1/console/coordinates", "Lists the network coordinates of the nodes, in short.", self._places.coordinates,
                   (SEE_NODES,), ("dc",)),
+            route("/v1/console/rights", "Lists the resources of which the token may read anything.",
+                  self.rights, (*services, SEE_KEYS, SEE_SESSIONS, operator), ("dc",)),
             route("/v1/console/watch", "Streams a list and its changes, as server-sent events.", self.watch,
                   (*services, SEE_KEYS, SEE_SESSIONS, operator), ("list", *SHARED), needs_one_of=("list",), answers=(EVENT_STREAM,)),
         ]  # fmt: skip
+
+    async def rights(self, request: Request) -> Answer:
+        """Answers from the token's rules alone, so the menu of the console does not wait for the leader."""
+        return self._json(request, {"readable": readable_by(request)})
 
     async def watch(self, request: Request) -> StreamedAnswer:
         """Streams one of the lists. A mistake in its parameters is answered as by the list itself."""

@@ -23,6 +23,11 @@ def hidden_from(request: Request, **names: str) -> list[str]:
     return sorted(resource for resource, name in names.items() if not may_read(Resource(resource), name))
 
 
+def readable_by(request: Request) -> list[str]:
+    """Returns the resources of which the token may read at least one name."""
+    return sorted(resource.value for resource in Resource if request.rights.caller.allows_any(resource, Level.READ))
+
+
 def filter_headers(hidden: Sequence[str]) -> tuple[Header, ...]:
     """The header with which the rest of the API says the same."""
     return (FILTERED,) if hidden else ()

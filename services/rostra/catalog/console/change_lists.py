@@ -67,7 +67,7 @@ class Sight:
 
 class ChangeList:
     """One answer. It is about the changes at the time of the constructor call. Other work may run between two steps of ``scan``.
-    ``token_of`` finds a token by its accessor ID."""
+    ``token_of`` finds a token by its accessor ID. With ``keys_once``, the rows have only the last change of each key."""
 
     def __init__(
         self,
@@ -76,7 +76,10 @@ class ChangeList:
         caller: Caller,
         now_ms: int,
         token_of: Callable[[str], Token | None] = lambda accessor_id: None,
+        *,
+        keys_once: bool = False,
     ) -> None:
+        self._keys_once = keys_once
         self._token_of = token_of
         # Not ``allows``, which in report mode would log the right as missing.
         self._hides_authors = not caller.permissions.allows(Resource.ACL, Level.READ, "")
@@ -100,7 +103,8 @@ class ChangeList:
     def scan(self) -> Iterator[None]:
         """Makes the rows, then counts."""
         last = 0
-        for index, group in groupby(merge(reversed(self._effects), reversed(self._keys), key=_index, reverse=True), key=_index):
+        keys = _last_of_each(self._keys) if self._keys_once else self._keys
+        for index, group in groupby(merge(reversed(self._effects), reversed(keys), key=_index, reverse=True), key=_index):
             entry = [each for each in group if self._matches(each)]
             if entry and (not self._before_index or index < self._before_index):
                 rows = _joined(map(self._row, entry))
@@ -215,6 +219,11 @@ def _between(ring: Iterable[AnyEffect], since_ms: int, until_ms: int) -> Sequenc
     found = tuple(ring)
     end = bisect_left(found, until_ms * MILLISECOND_NS, key=_time_ns) if until_ms else len(found)
     return found[bisect_left(found, since_ms * MILLISECOND_NS, key=_time_ns) : end]
+
+
+def _last_of_each(ring: Sequence[AnyEffect]) -> Sequence[AnyEffect]:
+    """The last change of each key and each removed prefix, the oldest first."""
+    return sorted(dict(zip(map(attrgetter("key", "is_prefix"), ring), ring, strict=True)).values(), key=_index)
 
 
 def _key_text(effect: KeyEffect) -> str:

@@ -96,7 +96,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
             problem_count=overview.problem_count,
             gone=map(problem_to_proto, gone[:MAX_PROBLEMS]),
             gone_count=len(gone),
-            changes=(await self._changes(latest, caller)).rows[:LATEST_CHANGES],
+            changes=(await self._changes(latest, caller, keys_once=True)).rows[:LATEST_CHANGES],
             well_since_ms=well_since_ms(state.changes, caller, now_ms()) if overview.is_well and not gone else 0,
             hides_keys=_hides_keys(caller),
         )
@@ -213,9 +213,13 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         too_many = not hides and has_too_many_keys(self._state.store)
         return console_pb2.FindResponse(meta=meta, hits=map(hit_to_proto, hits), hides_keys=hides, too_many_keys=too_many)
 
-    async def _changes(self, request: console_pb2.ListChangesRequest, caller: Caller) -> console_pb2.ListChangesResponse:
+    async def _changes(
+        self, request: console_pb2.ListChangesRequest, caller: Caller, *, keys_once: bool = False
+    ) -> console_pb2.ListChangesResponse:
         tokens = self._state.store.access.tokens
-        changes = ChangeList(self._state.changes, request, caller, now_ms(), lambda accessor_id: tokens.get(fold(accessor_id)))
+        changes = ChangeList(
+            self._state.changes, request, caller, now_ms(), lambda accessor_id: tokens.get(fold(accessor_id)), keys_once=keys_once
+        )
         async for _ in in_slices(changes.scan(), await begin_request()):
             pass
         return changes.answer()

@@ -114,6 +114,9 @@ class JointCaller(Caller):
     def allows_all(self, resource: Resource, level: Level, prefix: str) -> bool:
         return self._further.allows_all(resource, level, prefix) or self._token.allows_all(resource, level, prefix)
 
+    def allows_any(self, resource: Resource, level: Level) -> bool:
+        return self._further.allows_any(resource, level) or self._token.allows_any(resource, level)
+
     def visible_set(self, *resources: Resource) -> str:
         return f"{self._token.visible_set(*resources)}+{self._further.visible_set(*resources)}"
 

@@ -66,6 +66,7 @@ GET /v1/console/nodes
 GET /v1/console/instances?service=medlar
 GET /v1/console/changes
 GET /v1/console/history?service=medlar
+GET /v1/console/rights
 GET /v1/console/impact?node=sycamore
 GET /v1/console/locks
 GET /v1/console/find?q=a

@@ -171,13 +171,15 @@ export class Page {
   }
 }
 
-/** Whether the path is a list for the content of a page. The head says itself if the cluster is unknown. @param {string} path */
-const isPart = (path) => path.startsWith("/v1/console/") && !path.startsWith("/v1/console/cluster");
+/** Whether the path is a list for the content of a page. The head handles its own failures. @param {string} path */
+const isPart = (path) => path.startsWith("/v1/console/") && !/^\/v1\/console\/(cluster|rights)/.test(path);
 
 /** @type {Page | null} */
 let visible = null;
 /** Draws the head of the page. @type {(page: Page | null) => Child} */
 let head;
+/** Draws what takes the place of a page until the visitor has logged in; false if nothing does. @type {(page: Page) => Child} */
+let gate;
 let drawn_ms = 0;
 let next_frame = 0;
 let later = 0;
@@ -199,7 +201,7 @@ export function draw() {
   const app = /** @type {Element} */ (document.getElementById("app"));
   const page = visible;
   const main = { id: "main", key: page?.route.url.pathname ?? "none", class: page?.isUnsure ? "unsure" : null };
-  render(app, head(page), h("main", main, page ? content(page) : t("error.page")));
+  render(app, head(page), h("main", main, page ? gate(page) || content(page) : t("error.page")));
 }
 
 /** @param {Page} page @returns {Child} */
@@ -277,9 +279,10 @@ async function onclick(event) {
   document.querySelector("h1")?.focus();
 }
 
-/** Shows the page of the address, below this head. @param {(page: Page | null) => Child} withHead */
-export function start(withHead) {
+/** Shows the page of the address, below this head. @param {typeof head} withHead @param {typeof gate} withGate */
+export function start(withHead, withGate) {
   head = withHead;
+  gate = withGate;
   // The address of the icon is relative to the first page, and browsers load it again when the address changes.
   const icon = /** @type {HTMLLinkElement} */ (document.querySelector("link[rel=icon]"));
   icon.href = String(icon.href);

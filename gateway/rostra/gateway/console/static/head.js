@@ -2,8 +2,10 @@
 
 import { explain, go } from "./app.js";
 import { h } from "./dom.js";
+import { needsLogin } from "./gate.js";
 import { forgetToken, isLoggedIn, loginButtons } from "./login.js";
 import { badge, hides, loadCluster, mark, nothingIn, SELF, tokenName } from "./parts.js";
+import { readable } from "./rights.js";
 import { to, toHit, toSettings } from "./routes.js";
 import { agent, Failure, get, token, withQuery } from "./server.js";
 import { clockDifference_s, exactly, now, zoneName } from "./times.js";
@@ -12,6 +14,18 @@ import { t } from "./words.js";
 /** @typedef {import("./app.js").Page} Page */
 
 const MENU = ["now", "services", "nodes", "changes", "cluster", "status", "map", "keys", "locks", "access"];
+/** What a page shows. The token must read something of every resource in one of the lists. @type {Record<string, string[][]>} */
+const NEEDS = {
+  now: [["node"], ["key"], ["operator"], ["agent"]],
+  services: [["service", "node"]],
+  nodes: [["node"]],
+  changes: [["node"], ["key"]],
+  cluster: [["node"], ["operator"], ["keyring"]],
+  status: [["agent"], ["operator"]],
+  map: [["node"]],
+  keys: [["key"]],
+  locks: [["key"], ["session"]],
+};
 /** Where a page is in the menu, and its path if it has another name. @type {Record<string, string>} */
 const PLACES = { service: "services", instance: "services", node: "nodes" };
 /** @type {Record<string, string>} */
@@ -23,8 +37,9 @@ const TOKEN_S = 60;
 /** @param {Page | null} page */
 export function head(page) {
   const place = page && (PLACES[page.route.page] ?? page.route.page);
-  const links = MENU.filter((name) => name !== "access" || agent.acl).map((name) =>
-    h("a", { href: to(PATHS[name] ?? name), "aria-current": place === name ? "page" : null }, t(`nav.${name}`))
+  const isOutside = !!page && (place === "login" || needsLogin(page) || (!token.get() && readable(page) === undefined));
+  const links = MENU.filter((name) => name !== "access" || agent.acl).filter((name) => showsAnything(page, name)).map((name) =>
+    h("a", { key: name, href: to(PATHS[name] ?? name), "aria-current": place === name ? "page" : null }, t(`nav.${name}`))
   );
   return h(
     "header",
@@ -32,11 +47,17 @@ export function head(page) {
     h("a", { class: "skip", href: "#main" }, t("nav.skip")),
     h("a", { class: "logo", href: to("now") }, "rostra"),
     datacenters(page),
-    h("nav", { "aria-label": t("nav.menu") }, links),
-    find(page),
+    !isOutside && [h("nav", { "aria-label": t("nav.menu") }, links), find(page)],
     h("a", { class: "settings", href: toSettings(), "aria-current": place === "settings" ? "page" : null }, t("nav.settings")),
-    page && status(page),
+    page && !isOutside && status(page),
   );
+}
+
+/** Whether the page of a menu entry has anything for this token. @param {Page | null} page @param {string} name */
+function showsAnything(page, name) {
+  const resources = page && readable(page);
+  if (!resources) return resources === null;
+  return NEEDS[name]?.some((all) => all.every((resource) => resources.includes(resource))) ?? true;
 }
 
 /** @param {Page | null} page */

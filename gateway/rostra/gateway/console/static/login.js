@@ -15,12 +15,17 @@ const GIVEN = "rostra.given";
 const NONCE_BYTES = 32;
 const METHODS_S = 30;
 
+/** The page where the last login began. A second try after a failure leads there too. */
+let begunAt = root.href;
+
+/** The address to open after a login on this page. @param {Page} page */
+export const wayBack = (page) => page.route.page === "login" ? begunAt : location.href;
+
 /** One button for each method. @param {Page} page */
 export function loginButtons(page) {
   const methods = page.load("/v1/acl/oidc/methods", { every_s: METHODS_S }).answer ?? [];
-  const back = page.route.page === "login" ? root.href : location.href;
   return methods.map((/** @type {any} */ { Name, DisplayName }) => {
-    const onclick = () => begin(Name, back).catch((failure) => tell(t("login.failed", { text: reason(failure) })));
+    const onclick = () => begin(Name, wayBack(page)).catch((failure) => tell(t("login.failed", { text: reason(failure) })));
     return h("button", { class: "primary", onclick }, t("login.with", { name: DisplayName || Name }));
   });
 }
@@ -44,6 +49,7 @@ export async function finishLogin(answer) {
   const { back, ...begun } = JSON.parse(sessionStorage.getItem(BEGUN) ?? "{}");
   if (!begun.State || answer.get("state") !== begun.State) return t("login.foreign");
   sessionStorage.removeItem(BEGUN);
+  begunAt = back;
   const error = [answer.get("error"), answer.get("error_description")].filter(Boolean).join(": ");
   if (error) return t("login.provider", { text: error });
   try {

@@ -1,7 +1,7 @@
 // What the token may do, so that a page offers only what would succeed. The servers still judge each request.
 
 import { h } from "./dom.js";
-import { agent, request, sleep, withQuery } from "./server.js";
+import { agent, request, sleep, token, withQuery } from "./server.js";
 
 /** @typedef {import("./app.js").Page} Page */
 /** @typedef {{question: {Resource: string, Segment: string, Access: string}, allowed?: boolean, isAsked?: boolean}} Right */
@@ -9,6 +9,30 @@ import { agent, request, sleep, withQuery } from "./server.js";
 /** Of one request. */
 const MOST_QUESTIONS = 64;
 const RETRY_S = 5;
+const RIGHTS_S = 60;
+
+/** The last result of `readable`, so that the menu stays while the next page asks again. @type {{whose?: string, resources?: string[]}} */
+let last = {};
+
+/**
+ * The resources of which the token may read anything in the page's datacenter. Undefined until the agent answers; null if no limit is known.
+ * A token that expires while a page is open keeps its result, so that the page stays.
+ * @param {Page} page @returns {string[] | null | undefined}
+ */
+export function readable(page) {
+  if (!agent.acl) return null;
+  const { answer, failure } = loadRights(page);
+  const whose = `${page.route.dc} ${token.get()}`;
+  if (answer || isRejected(page)) last = { whose, resources: answer?.readable ?? [] };
+  else if (failure) return null;
+  return last.whose === whose ? last.resources : undefined;
+}
+
+/** Whether the servers do not know the token. @param {Page} page */
+export const isRejected = (page) => !!loadRights(page).failure?.message.includes("ACL not found");
+
+/** @param {Page} page */
+const loadRights = (page) => page.load(withQuery("/v1/console/rights", { dc: page.route.dc }), { every_s: RIGHTS_S });
 
 /** Sends a question to the page's datacenter. @param {Page} page @param {string} method @param {string} path @param {any} body */
 export async function ask({ route: { dc }, stopped: { signal } }, method, path, body) {

@@ -423,6 +423,13 @@ const WORDS = {
 
   // Login
   "login.title": ["Login", "登录"],
+  "login.needed": ["Log in to open this page.", "请登录以打开此页面。"],
+  "login.rejected": [
+    "This token is not accepted. It is wrong, has expired or was deleted.",
+    "此令牌不被接受：令牌有误、已过期或已被删除。",
+  ],
+  "login.token": ["Enter a token", "输入令牌"],
+  "login.or_token": ["Or enter a token", "或输入令牌"],
   "login.with": ["Log in with {name}", "使用 {name} 登录"],
   "login.out": ["Log out", "退出登录"],
   "login.foreign": ["This tab did not begin this login, or it is over. Log in again.", "此登录并非本标签页发起或已结束，请重新登录。"],
@@ -437,6 +444,7 @@ const WORDS = {
   "settings.token": ["Token", "令牌"],
   "settings.no_acl": ["Access control is off: no token is needed.", "未启用访问控制，无需令牌。"],
   "settings.secret": ["Secret ID", "Secret ID"],
+  "settings.ascii": ["A secret has only ASCII characters.", "Secret 只包含 ASCII 字符。"],
   "settings.use": ["Use this token", "使用此令牌"],
   "settings.forget": ["Forget it", "清除"],
   "settings.kept": [

@@ -1,6 +1,7 @@
 // Where the provider sends the browser after a login.
 
 import { h } from "../dom.js";
+import { loginChoices } from "../gate.js";
 import { finishLogin } from "../login.js";
 import { t } from "../words.js";
 
@@ -15,6 +16,6 @@ export default {
         return finishLogin(page.route.query);
       },
     });
-    return answer ? h("p", { class: "notice lines", role: "alert" }, answer) : h("p", null, t("live.loading"));
+    return answer ? loginChoices(page, answer) : h("p", null, t("live.loading"));
   },
 };

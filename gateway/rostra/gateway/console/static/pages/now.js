@@ -149,6 +149,7 @@ function effects({ state, lost_services, reduced_services, reduced_count }) {
 
 /** How many are in which state, with the way to them. @param {"services" | "nodes"} list @param {import("../health.js").Counts} counts */
 function counts(list, counts) {
+  if (!total(counts)) return null;
   const states = /** @type {const} */ (["critical", "warning", "maintenance", "passing"]).filter((state) => counts[state]);
   const links = states.map((state) => {
     const label = `${number(counts[state])} ${t(`state.${state}`)}`;

@@ -2,6 +2,7 @@
 
 import { explain } from "../app.js";
 import { h } from "../dom.js";
+import { tokenForm } from "../gate.js";
 import { shortcuts } from "../head.js";
 import { forgetToken, isLoggedIn } from "../login.js";
 import { select, SELF, tokenName } from "../parts.js";
@@ -74,30 +75,8 @@ function chooseTheme(name) {
 
 /** @param {Page} page */
 function tokenField(page) {
-  const use = (/** @type {any} */ event) => {
-    event.preventDefault();
-    token.set(event.target.elements.secret.value.trim());
-    event.target.reset();
-    page.forget();
-  };
-  return row(t("settings.token"), [
-    whose(page),
-    h(
-      "form",
-      { class: "filters", onsubmit: use },
-      h("input", {
-        type: "password",
-        name: "secret",
-        "aria-label": t("settings.secret"),
-        placeholder: t("settings.secret"),
-        autocomplete: "off",
-        required: true,
-      }),
-      h("button", { class: "primary" }, t("settings.use")),
-      token.get() && h("button", { type: "button", onclick: forgetToken }, t(isLoggedIn() ? "login.out" : "settings.forget")),
-    ),
-    h("p", { class: "quiet" }, t("settings.kept")),
-  ]);
+  const forget = token.get() && h("button", { type: "button", onclick: forgetToken }, t(isLoggedIn() ? "login.out" : "settings.forget"));
+  return row(t("settings.token"), [whose(page), tokenForm(() => page.forget(), forget)]);
 }
 
 /** Whose token is in use. @param {Page} page */

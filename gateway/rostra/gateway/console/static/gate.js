@@ -1,0 +1,71 @@
+// The login page. It takes the place of the page that was asked for and keeps its address, so a pasted link opens after the login.
+
+import { go } from "./app.js";
+import { h } from "./dom.js";
+import { forgetToken, loginButtons, wayBack } from "./login.js";
+import { isRejected, readable } from "./rights.js";
+import { token } from "./server.js";
+import { t } from "./words.js";
+
+/** @typedef {import("./app.js").Page} Page */
+/** @typedef {import("./dom.js").Child} Child */
+
+/** Pages that need no token. */
+const OPEN = ["settings", "login"];
+
+/** Whether the visitor has no valid token, and may read nothing. @param {Page} page */
+export const needsLogin = (page) => readable(page)?.length === 0 && (!token.get() || isRejected(page));
+
+/** What the visitor sees instead of the page; false if the page is shown. @param {Page} page @returns {Child} */
+export function gate(page) {
+  if (OPEN.includes(page.route.page)) return false;
+  if (!token.get() && readable(page) === undefined) return h("p", { class: "quiet" }, t("live.loading"));
+  return needsLogin(page) && [h("h1", { tabindex: -1 }, t("login.title")), loginChoices(page, token.get() && t("login.rejected"))];
+}
+
+/** The ways to log in. @param {Page} page @param {string} problem Why the last try failed, if it did. */
+export function loginChoices(page, problem) {
+  const buttons = loginButtons(page);
+  return h(
+    "div",
+    { key: "login", class: "login" },
+    problem ? h("p", { class: "notice lines", role: "alert" }, problem) : h("p", null, t("login.needed")),
+    h("div", { class: "providers" }, buttons),
+    h("h2", null, t(buttons.length ? "login.or_token" : "login.token")),
+    tokenForm(
+      () => go(wayBack(page), { replace: true }),
+      token.get() && h("button", { type: "button", onclick: forgetToken }, t("nav.forget")),
+    ),
+  );
+}
+
+/** The field for a token. @param {() => void} entered @param {Child} [more] Further buttons. */
+export function tokenForm(entered, more) {
+  const onsubmit = (/** @type {any} */ event) => {
+    event.preventDefault();
+    token.set(event.target.elements.secret.value.trim());
+    event.target.reset();
+    entered();
+  };
+  const name = t("settings.secret");
+  // A browser sends no request at all if a header has other characters.
+  const ascii = { pattern: "\\s*[ -~]+\\s*", title: t("settings.ascii") };
+  return [
+    h(
+      "form",
+      { class: "filters", onsubmit },
+      h("input", {
+        type: "password",
+        name: "secret",
+        "aria-label": name,
+        placeholder: name,
+        autocomplete: "off",
+        required: true,
+        ...ascii,
+      }),
+      h("button", { class: "primary" }, t("settings.use")),
+      more,
+    ),
+    h("p", { class: "quiet" }, t("settings.kept")),
+  ];
+}
