@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import statistics
 from collections.abc import Sequence
@@ -26,9 +27,11 @@ HEADLINES: Final = {
     "write a key": (OPEN, "puts, warm"),
     "processor time of a lone read": (OPEN, "a lone read"),
     "memory of a client agent": (OPEN, "client agent: memory"),
-    "memory of a server with the tested data": (LARGE, "memory after the start"),
+    "memory of a large server": (LARGE, "memory after the start"),
 }
 """The rows of README.md: the part and the name of each, by its title."""
+VERDICT: Final = "faster for repeated DNS and health reads, and mostly slower for keys, writes, new names and long lists"
+"""A test compares this with the published samples."""
 
 
 class Part(msgspec.Struct):
@@ -125,12 +128,12 @@ def headlines(report: Report, further: Sequence[Sequence[str]] = ()) -> str:
         if row is None or row.peer_value is None or row.ratio is None:
             lines.append([title, MISSING])
         else:
-            lines.append([title, _figure([row.value], row.unit), _figure([row.peer_value], row.unit), _ratio(row)])
+            lines.append(
+                [title, _figure([row.value], row.unit), _figure([row.peer_value], row.unit), _ratio(row, _digits(row.ratio, row.ratios))]
+            )
     about = report[OPEN].about
     version = f"rostra {about['rostra']}" if about else "rostra"
-    sentence = (
-        f"{version} is better than Consul in {won} of [all {len(compared)} rows]({FOLDER}README.md), and worse where a ratio is bold."
-    )
+    sentence = f"{version} is {VERDICT}: it is better than Consul in {won} of [all {len(compared)} rows]({FOLDER}README.md)."
     return f"{sentence}\n\n{_table(('', 'rostra', 'Consul', 'rostra ÷ Consul (range of the rounds)'), [*lines, *further])}"
 
 
@@ -141,12 +144,18 @@ def _figure(samples: Sequence[float], unit: str) -> str:
     return f"{_number(statistics.median(samples))} {unit}{_range([_number(min(samples)), _number(max(samples))])}"
 
 
-def _ratio(row: Row) -> str:
-    """With two digits, which is all that the samples support."""
+def _digits(ratio: float, ratios: Sequence[float]) -> int:
+    """Two, unless the rounds differ by a unit of the first digit. A single sample may differ by a third in the next run."""
+    spread = max(ratios) - min(ratios) if len(ratios) > 1 else ratio / 3
+    return 2 if spread < 10 ** math.floor(math.log10(ratio)) else 1
+
+
+def _ratio(row: Row, digits: int = 2) -> str:
     if row.ratio is None:
         return ""
-    text = _number(row.ratio, 2)
-    spread = _range([_number(min(row.ratios), 2), _number(max(row.ratios), 2)]) if row.ratios else ""
+    text = _number(row.ratio, digits)
+    ends = (min(row.ratios), max(row.ratios)) if row.ratios else (row.ratio, row.ratio)
+    spread = _range([_number(end, 2 if end >= 1 else digits) for end in ends])
     return (f"**{text}**" if plots.advantage(row) < 1 else text) + spread
 
 

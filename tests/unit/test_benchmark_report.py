@@ -81,7 +81,7 @@ def test_the_readme_counts_the_rows_that_are_won_and_marks_those_that_are_lost(b
     compared = sum(len(part.rows) for part in found.values()) - 1
     assert f"better than Consul in {compared - 1} of [all {compared} rows]" in benchmarks.pages.headlines(found)
     lines = table(benchmarks, found)
-    assert [line for line in lines if "**" in line[3]] == [["read a key", "2,000 requests/s", "4,000 requests/s", "**0.5** (0.25 to 0.75)"]]
+    assert [line for line in lines if "**" in line[3]] == [["read a key", "2,000 requests/s", "4,000 requests/s", "**0.5** (0.2 to 0.8)"]]
 
 
 def test_a_row_has_the_number_of_its_samples_and_a_range_if_they_differ(benchmarks: Any) -> None:
@@ -205,3 +205,22 @@ def test_demotions_are_counted_by_fault_and_contender(benchmarks):
     results = page.Results({}, [*trials, page.Trial(page.OURS, page.FROZEN, is_demoted=True, outage_s=7)])
     assert page.lines(results)[:2] == [["killed", "0 of 1", "0 of 1", "0 of 1"], ["frozen", "1 of 2 (7 s)", "0 of 1", "0 of 1"]]
     assert page.headline(results)[1:] == ["1 of 4", "0 of 3; tuned, 0 of 3"]
+
+
+@pytest.mark.parametrize(("ours", "shown"), [([75, 76, 77], "**0.76**"), ([64, 76, 79], "**0.8**"), ([42], "**0.4**"), ([153], "1.5")])
+def test_a_ratio_of_the_readme_has_the_digits_that_its_samples_bear(benchmarks, found, ours, shown):
+    part = found[benchmarks.targets.OPEN]
+    part.add(msgspec.structs.replace(part.find("keys, warm"), ours=ours, peers=[100] * len(ours)))
+    assert table(benchmarks, found)[2][3].split()[0] == shown
+
+
+def test_the_verdict_of_the_readme_follows_from_the_published_samples(benchmarks):
+    rows = [row for part in benchmarks.pages.read(ROOT).values() for row in part.rows if row.ratio]
+
+    def share_won(pattern):
+        won = [benchmarks.pages.plots.advantage(row) > 1 for row in rows if re.search(pattern, row.name)]
+        return sum(won) / len(won)
+
+    assert share_won("^(DNS|health).*(warm|popular|second|changing)") == 1
+    for slower in ("^keys", "^puts|write", "^a first|^(DNS|health).*cold", "^`/v1/"):
+        assert share_won(slower) < 0.5, slower
