@@ -17,6 +17,8 @@ SERVICE: Final = "web"
 """What every client offers."""
 PROGRAMS: Final = "programs"
 """A node without an agent, for sessions."""
+RUNNER: Final = "runner"
+"""The token for the checks of external nodes."""
 LOAD_RULES: Final = " ".join(f'{kind}_prefix "" {{ policy = "write" }}' for kind in ("node", "service", "key", "session"))
 
 
@@ -68,6 +70,7 @@ def requests_for_programs() -> Iterator[tuple[str, Json]]:
     """Paths and bodies of what the operator creates in a new cluster."""
     yield "/v1/acl/policy", {"Name": "load", "Rules": LOAD_RULES}
     yield "/v1/acl/token", token("load")
+    yield "/v1/acl/token", token(RUNNER)
     yield "/v1/acl/token", service_token(SERVICE)
 
 

@@ -15,7 +15,7 @@ from tests.support.waiting import eventually
 
 from ..harness.lan import Lan
 from ..harness.program import Program, prepared_rostra
-from . import access
+from . import access, external
 from .access import FAR, PRIMARY
 from .agent import Agent
 from .etcd import Etcd
@@ -38,9 +38,13 @@ INTRUDER_PORT: Final = 99
 class Fleet:
     """``folder`` is theirs alone. ``program`` is their rostra, if not this one. Only an open datacenter can do without ``has_acl``."""
 
-    def __init__(self, mode: Mode, folder: Path, program: Program | None = None, *, servers: int = 3, has_acl: bool = True) -> None:
+    def __init__(
+        self, mode: Mode, folder: Path, program: Program | None = None, *, servers: int = 3, has_acl: bool = True, has_runners: bool = False
+    ) -> None:
         self.mode = mode
         self.has_acl = has_acl
+        self.has_runners = has_runners and program is None
+        """Whether the clients check external nodes. An older version cannot."""
         self._program = program
         self._folder = folder
         self._secrets = folder / "secrets"
@@ -124,6 +128,8 @@ class Fleet:
             requests += access.requests_for_operator()
         elif self.has_acl:
             requests += access.requests_for_agents({agent.name: FAR if agent.is_far else PRIMARY for agent in self.everywhere})
+        if self.has_runners:
+            requests += external.requests(self.services)
         for path, body in requests:
             server.operate("PUT", path, body, secret)
 
@@ -135,6 +141,8 @@ class Fleet:
             here, there = (self.far[:1], self.servers) if is_far else (self.servers, self.far[:1])
             found = [f"-datacenter={FAR if is_far else PRIMARY}", *self._trust(owner, is_server=is_server, is_far=is_far)]
             found += [f"-retry-join={server.host.address}" for server in here]
+            if self.has_runners and name in CLIENTS:
+                found.append(f"-hcl={external.settings(self.lan.own_address)}")
             if not is_server:
                 return found if is_far else [*found, self._instance(name)]
             found += ["-server", *(f"-retry-join-wan={server.host.address}" for server in there), "-retry-interval-wan=1s"]

@@ -7,6 +7,7 @@ import math
 import random
 from collections.abc import Sequence
 
+from . import external
 from .calls import Calls
 from .comparison import AFTER_SPLIT_LIMIT_S, LIMIT_S, Comparison
 from .faults import Faults
@@ -16,7 +17,7 @@ from .load import Load
 from .locks import KEPT, holder_in
 from .machine import all_of
 from .scenes import Scenes
-from .schedule import CUT_OFF, FILL_ETCD, NETWORK, PUT_BACK, Round
+from .schedule import CUT_OFF, FILL_ETCD, NETWORK, PUT_BACK, RUNNERS, Round
 from .strike import SECOND_AFTER_S, Cast, Strike
 
 
@@ -51,8 +52,10 @@ class Nemesis:
                         tasks.create_task(self._strike(strike, place * rng.uniform(0, SECOND_AFTER_S) / self._haste))
                 if FILL_ETCD in names:  # only now, because it needs every member
                     await asyncio.to_thread(self._fleet.etcd.make_space)
-                limit_s = AFTER_SPLIT_LIMIT_S if set(names) & {*NETWORK, *CUT_OFF} else LIMIT_S
+                external.change(self._fleet.services)
+                limit_s = AFTER_SPLIT_LIMIT_S if set(names) & {*NETWORK, *CUT_OFF, RUNNERS} else LIMIT_S
                 wanting = await self._recover(limit_s, is_last=number == len(rounds))
+                await self._scenes.compare_external()
             finally:
                 self._record(strikes, wanting)
         self.doing = f"the end, after {self.doing}"

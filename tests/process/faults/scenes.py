@@ -14,11 +14,11 @@ from typing import Final
 from tests.support.pressure import extra_s, stretched
 
 from ..harness.http import Json
-from . import access, checks, schedule, truth
+from . import access, checks, external, schedule, truth
 from .access import FAR, PRIMARY, REPLICATION, SERVICE
 from .agent import Agent
 from .calls import AFTER_FAILURE_S, Calls
-from .comparison import LIMIT_S, PAUSE_S, WORK_S, Comparison
+from .comparison import AFTER_SPLIT_LIMIT_S, LIMIT_S, PAUSE_S, WORK_S, Comparison
 from .fleet import Fleet
 from .history import History, Kind, Rollback
 from .load import REGISTERS, Load
@@ -29,6 +29,7 @@ from .strike import Strike
 ADMITS: Final = "the status is not well while a fault makes answers wrong"
 ALIKE: Final = "no two serving servers differ"
 TAGS_STAY: Final = "accepted tags are not lost"
+EXTERNAL: Final = "external nodes have their true status"
 FULL_LIMIT_S: Final = 30.0
 """From the failure of a service until its agent says that etcd does not take the change."""
 AFTER_RESTORE_S: Final = 10.0
@@ -55,6 +56,7 @@ class Scenes:
             schedule.FOLLOWER_LOSES_AGENTS: lambda it: self._lose_agents(it, it.follower_among(self._fleet.servers)),
             schedule.SERVICE_TOKEN: self._delete_service_token,
             schedule.STARTS_ALONE: self._start_without_servers,
+            schedule.RUNNERS: self._lose_runners,
             schedule.FULL_ETCD: self._fail_while_etcd_is_full,
             schedule.RESTORE_ETCD: self._restore_etcd,
             schedule.PASSWORD: self._change_password,
@@ -71,6 +73,48 @@ class Scenes:
         else:
             await self._insist(client, "PUT", "/v1/agent/service/register", services.definition(client.name, port), token)
         services.deployed ^= {instance}
+
+    # External nodes
+
+    async def compare_external(self) -> dict[str, int]:
+        """Waits until the catalog has their true status. Returns the indexes of the checks that never fail."""
+        steady: dict[str, int] = {}
+
+        async def is_wrong() -> str:
+            answer = await self._calls.ask(self._fleet.living[0], "GET", external.HEALTH)
+            steady.update(external.steady_in(answer.body or ()))
+            return answer.problem or external.wrong_in(answer.body, self._fleet.services)
+
+        if self._fleet.has_runners:
+            await self._judge(EXTERNAL, is_wrong, LIMIT_S)
+        return steady
+
+    async def _lose_runners(self, strike: Strike) -> None:
+        """Nodes of both runners change each time. The runner that is cut off also sees all its checks fail, and must never write that."""
+        fleet, services = self._fleet, self._fleet.services
+        dead, cut_off = strike.hit([strike.cast.doomed, strike.cast.spared])
+        before = await self.compare_external()
+
+        async def is_alive() -> str:
+            answer = await self._calls.ask(dead, "GET", "/v1/health/state/any")
+            return answer.problem or (
+                f"{cut_off.node} has not failed" if cut_off.node.lower() in truth.passing_in(answer.body).split() else ""
+            )
+
+        with dead.off():
+            external.change(services)
+            await self.compare_external()
+        await self._comparison.until_true()
+        fleet.lan.partition([cut_off.name], [each.name for each in fleet.everywhere if each is not cut_off])
+        services.cut_off_runners |= {cut_off.host.address, cut_off.host.client_address}
+        external.change(services)
+        await self._demand(is_alive)
+        await self.compare_external()
+        services.cut_off_runners.clear()
+        fleet.lan.mend_all()
+        await self._comparison.until_true(AFTER_SPLIT_LIMIT_S)
+        if (after := await self.compare_external()) != before:
+            self._history.verdicts[EXTERNAL].append(f"checks that never failed were written: their indexes went from {before} to {after}")
 
     # Servers that are cut off
 

@@ -58,15 +58,16 @@ LEADER_LOSES_AGENTS: Final = "the leader loses the agents"
 FOLLOWER_LOSES_AGENTS: Final = "a follower loses the agents"
 SERVICE_TOKEN: Final = "a service loses its token and fails"
 STARTS_ALONE: Final = "a client starts without servers"
+RUNNERS: Final = "a runner dies, and the other is cut off"
 FULL_ETCD: Final = "a service fails while etcd is full"
 RESTORE_ETCD: Final = "etcd is restored"
 PASSWORD: Final = "etcd refuses the leader's password"
 TOKEN_SOURCE: Final = "the source of copied tokens is cut off"
 VIEW_SOURCE: Final = "the source of a view is cut off"
 REPLICATION_TOKEN: Final = "replication loses its token"
-"""These ten are scenes: faults with several steps, which last until the agents have shown what they make of them. Each is a round."""
+"""These eleven are scenes: faults with several steps, which last until the agents have shown what they make of them. Each is a round."""
 CUT_OFF: Final = (LEADER_LOSES_AGENTS, FOLLOWER_LOSES_AGENTS, TOKEN_SOURCE, VIEW_SOURCE)
-SPLITS: Final = (*NETWORK, TOKEN_SOURCE, VIEW_SOURCE)
+SPLITS: Final = (*NETWORK, TOKEN_SOURCE, VIEW_SOURCE, RUNNERS)
 """Gossip may take any node for dead: a server that was cut off suspects living nodes, and a suspicion can run out after its return."""
 
 BESIDE_INTRUDERS: Final = (
@@ -98,6 +99,7 @@ IN_BRIEF: Final[Mapping[Mode, Sequence[Round]]] = {
         (REPLICATION_TOKEN,),
         (TOKEN_SOURCE,),
         (VIEW_SOURCE,),
+        (RUNNERS,),
     ),
     Mode("raft", "open", 1, 1): (
         ("kill the leader", "delay packets"),
@@ -129,7 +131,7 @@ def scenes_of(mode: Mode) -> list[str]:
     """Those that only this kind of mode has come first, so that the first seeds have them."""
     scenes = [TOKEN_SOURCE, VIEW_SOURCE, REPLICATION_TOKEN] if mode.datacenters == 2 else []
     scenes += [RESTORE_ETCD, FULL_ETCD, PASSWORD] if mode.engine == "etcd" else []
-    return [*scenes, LEADER_LOSES_AGENTS, SERVICE_TOKEN, STARTS_ALONE, FOLLOWER_LOSES_AGENTS]
+    return [*scenes, LEADER_LOSES_AGENTS, SERVICE_TOKEN, STARTS_ALONE, FOLLOWER_LOSES_AGENTS, RUNNERS]
 
 
 def rounds_of(mode: Mode, seed: int, seconds: float) -> list[Round]:

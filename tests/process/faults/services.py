@@ -23,15 +23,23 @@ class Services:
         self.failing: set[str] = set()
         self.orphaned: set[str] = set()
         """Instances whose token was deleted."""
-        failing = self.failing
+        self.failing_external: set[str] = set()
+        self.cut_off_runners: set[str] = set()
+        """Addresses from which every check of an external node fails."""
+        fails = self._fails
 
         class Health(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
                 with contextlib.suppress(ConnectionError):  # the agent was killed
-                    self.send_response_only(503 if self.path[1:] in failing else 200)
+                    self.send_response_only(503 if fails(self.path[1:], self.client_address[0]) else 200)
                     self.end_headers()
 
         self._server = ThreadingHTTPServer((address, 0), Health, bind_and_activate=False)
+
+    def _fails(self, instance: str, caller: str) -> bool:
+        if instance.startswith("ext-"):
+            return instance in self.failing_external or caller in self.cut_off_runners
+        return instance in self.failing
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:

@@ -30,7 +30,7 @@ from .load import Load
 from .mode import COVER, OFFERED, Mode
 from .nemesis import Nemesis
 from .report import render
-from .schedule import IN_BRIEF, Round, has_access_control, rounds_of
+from .schedule import IN_BRIEF, RUNNERS, Round, has_access_control, rounds_of
 from .subject import other_rostra
 
 SECONDS = float(os.environ.get("ROSTRA_FAULTS_S", "0"))
@@ -60,7 +60,9 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, mode: Mode, seed
     if reason := reason_against():
         pytest.skip(reason)
     rounds = ROUNDS or (IS_BRIEF and IN_BRIEF.get(mode)) or rounds_of(mode, seed, SECONDS or 30)
-    with Fleet(mode, tmp_path, other_rostra(), servers=servers, has_acl=has_access_control(mode, seed)).running() as fleet:
+    with Fleet(
+        mode, tmp_path, other_rostra(), servers=servers, has_acl=has_access_control(mode, seed), has_runners=(RUNNERS,) in rounds
+    ).running() as fleet:
         history = History()
         title = f"{mode}, seed {seed}, {servers} servers, second 0 at {time.strftime('%H:%M:%S')}"
         verdicts = asyncio.run(_run(fleet, history, seed, rounds))

@@ -79,4 +79,4 @@ def test_no_round_has_two_moves_a_scene_with_another_fault_or_an_intruder_with_a
 
 @pytest.mark.parametrize("mode", COVER, ids=str)
 def test_one_long_run_has_every_fault(mode: Mode) -> None:
-    assert names_in([rounds_of(mode, 1, 600)]) == {*faults_of(mode), *scenes_of(mode)}
+    assert names_in([rounds_of(mode, 1, 660)]) == {*faults_of(mode), *scenes_of(mode)}
