@@ -12,6 +12,7 @@ The services, which use each other through the contracts in ``v1``:
 ``agent``       runs services in one process
 ``cli``         the commands
 ``common``      what all of these share, with ``errors``, ``version`` and ``hidden``, which keeps credentials out of texts
+``connecting``  opens a connection to a name, also for the client
 
 For Python programs (docs/reference/python.md says what is public):
 

@@ -189,6 +189,14 @@ def test_channels_and_ports_are_made_in_one_place_that_knows_of_tls(called: str,
     assert found <= allowed
 
 
+def test_connections_to_names_are_opened_in_one_place() -> None:
+    """The standard library waits for a silent address until the time is over. The listed modules give it only IP addresses."""
+    ways = {"open_connection", "create_connection", "HTTPConnection", "HTTPSConnection", "urlopen"}
+    found = {named(path) for path in MODULES if ways & {function.rpartition(".")[2] for function in calls(path)}}
+    allowed = ("connecting/streams", "local/checks/dialing", "gossip/driver", "testing/faults", "testing/requests")
+    assert found <= {f"services/rostra/{module}.py" for module in allowed}
+
+
 def test_nobody_goes_past_the_connector() -> None:
     """``rostra.common.rpc.channels.connect`` is plaintext: a process asks its connector, which knows the certificates."""
     bare = {"rostra.common.rpc.channels.connect", "rostra.common.rpc.channels"}

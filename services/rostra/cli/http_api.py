@@ -19,6 +19,7 @@ from rostra.cli.output import complain, reason_of
 from rostra.client.errors import BadSetting
 from rostra.client.settings import Settings, quote
 from rostra.common.text_files import decode
+from rostra.connecting.blocking import open_socket
 from rostra.errors import BadRequest, RostraError, Unavailable
 
 TYPE_CHECKING = False
@@ -191,9 +192,7 @@ class Api:
                 plain.close()
                 raise
         else:
-            # As bytes, a host is not put through IDNA, whose tables take 2 ms to import.
-            host: Any = agent.host.encode() if agent.host.isascii() else agent.host
-            plain = socket.create_connection((host, agent.port), timeout_s)
+            plain = open_socket(agent.host, agent.port, timeout_s)
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return http_wire.Connection(self._tls.wrap_socket(plain, server_hostname=self._settings.server_name) if self._tls else plain)
 

@@ -11,6 +11,7 @@ from typing import Any, Final, Self, TypeVar
 
 from rostra.client.errors import BadAnswer
 from rostra.client.settings import Settings
+from rostra.connecting.streams import open_streams
 
 HEAD_SIZE_MAX: Final = 65536
 LARGE: Final = 512 * 1024
@@ -67,7 +68,7 @@ class Connection:
         if sys.platform != "win32" and agent.socket_path:
             return cls(*await asyncio.open_unix_connection(agent.socket_path, limit=HEAD_SIZE_MAX))
         secured = {"ssl": tls, "server_hostname": settings.server_name} if tls else {}
-        return cls(*await asyncio.open_connection(agent.host, agent.port, limit=HEAD_SIZE_MAX, **secured))
+        return cls(*await open_streams(agent.host, agent.port, limit=HEAD_SIZE_MAX, **secured))
 
     @property
     def is_reusable(self) -> bool:

@@ -21,6 +21,7 @@ Single modules:
 ``aws``             the region of AWS
 ``client_tls``      TLS contexts for clients
 ``http_exchange``   an HTTP request and its response, for checks and logins
+``http_route``      its way to a provider or to Kubernetes; ``proxies`` chooses the proxy
 ``durable``         writes files that survive a power failure; ``locks`` locks their folder
 ``memory_files``    files for secrets, which are in no folder
 ``shared_folder``   where rostra's files are in a data folder of Consul

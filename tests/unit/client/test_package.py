@@ -27,7 +27,8 @@ def test_the_import_is_quick_and_takes_nothing_but_the_standard_library() -> Non
     assert {name.partition(".")[0] for name in imported} & SLOW == set()
     used = modules_after("import rostra.client.sync; rostra.client.sync.Client()") - modules_after("pass")
     assert {name.partition(".")[0] for name in used} <= {*sys.stdlib_module_names, "rostra"}
-    assert {name for name in used if name.startswith("rostra") and not name.startswith("rostra.client")} == {"rostra", "rostra.version"}
+    own = ("rostra.client", "rostra.connecting")
+    assert {name for name in used if name.startswith("rostra") and not name.startswith(own)} == {"rostra", "rostra.version"}
 
 
 def test_the_commands_import_only_the_settings_and_the_errors() -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from rostra.common.kubernetes import api
 from rostra.common.kubernetes.api import Api, Expired
-from rostra.common.kubernetes.proxies import proxy_for
+from rostra.common.proxies import proxy_for
 from rostra.errors import Unavailable
 
 EMPTY = b'HTTP/1.1 200 OK\r\n\r\n{"metadata": {"resourceVersion": "1"}, "items": null}'
@@ -34,6 +34,8 @@ SILENCE = b"silence"
         ("127.0.0.2:6443", "", True),
         ("[::1]", "", True),
         ("localhost", "", True),
+        ("localhost.", "", True),
+        ("[::ffff:127.0.0.1]", "", True),
         ("api.a.test", "A.test", True),
         ("api.a.test", "*.a.test", True),
         ("a.test", ".a.test", False),

@@ -11,6 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from rostra.common.model.admission import Heritage
+from rostra.connecting.streams import open_streams
 from rostra.errors import PermissionDenied, Unavailable
 
 MAX_LINE_BYTES: Final = 16 * 1024
@@ -81,9 +82,7 @@ async def ask(address: str, context: ssl.SSLContext, name: str, request: Request
     host, _, port = address.rpartition(":")
     try:
         async with asyncio.timeout(CONNECT_S):
-            reader, writer = await asyncio.open_connection(
-                host.strip("[]"), int(port), ssl=context, server_hostname=name, limit=MAX_LINE_BYTES
-            )
+            reader, writer = await open_streams(host.strip("[]"), int(port), ssl=context, server_hostname=name, limit=MAX_LINE_BYTES)
         try:
             if callable(request):
                 request = request(writer.get_extra_info("ssl_object").getpeercert(binary_form=True))

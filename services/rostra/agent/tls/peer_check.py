@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from rostra.agent.tls.contexts import peer_check_context
 from rostra.agent.tls.material import Material
+from rostra.connecting.streams import open_streams
 
 LIMIT_S: Final = 5.0
 REFUSAL_S: Final = 2.0
@@ -44,7 +45,7 @@ async def check_peer(target: str, material: Material | None) -> PeerFinding:
 
 
 async def _handshake(host: str, port: int, material: Material | None) -> PeerFinding:
-    reader, writer = await asyncio.open_connection(host, port, ssl=peer_check_context(material))
+    reader, writer = await open_streams(host, port, ssl=peer_check_context(material))
     try:
         if material is None:
             return PeerFinding(reason="it speaks TLS, and this agent has no certificate (tls.internal_rpc)")

@@ -6,20 +6,17 @@ Each request has a connection of its own. Failures are ``Unavailable`` or ``OSEr
 from __future__ import annotations
 
 import asyncio
-import os
-from base64 import b64encode
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, Generic, TypeVar
-from urllib.parse import SplitResult, unquote, urlencode, urlsplit
+from urllib.parse import urlencode
 
 import msgspec
 from msgspec import Raw, Struct
 
-from rostra.common.client_tls import client_context
-from rostra.common.http_exchange import ExchangeError, Response, Tail, exchange, request_bytes
+from rostra.common.http_exchange import ExchangeError, Response, Tail, exchange
+from rostra.common.http_route import HttpRoute, endpoint, http_url
 from rostra.common.kubernetes.kubeconfig import Access, read_access
-from rostra.common.kubernetes.proxies import PORTS, proxy_for
 from rostra.common.model.addresses import host_port
 from rostra.errors import Unavailable
 
@@ -103,11 +100,12 @@ class Api:
         # Files are read for each request, because their tokens are replaced. What a plugin gave is kept until it fails.
         kept, self._kept = self._kept, None
         access = kept or await asyncio.to_thread(read_access, self._kubeconfig)
+        route = HttpRoute(http_url(access.server, "the server of the cluster"), access.proxy)
         try:
             async with asyncio.timeout(timeout_s):
-                response = await _request(access, f"{path}?{urlencode(query)}", lines)
+                response = await _request(route, access, f"{path}?{urlencode(query)}", lines)
         except TimeoutError:
-            raise Unavailable(f"Kubernetes did not answer within {timeout_s:g} s") from None
+            raise Unavailable(f"Kubernetes did not answer within {timeout_s:g} s{route.through}") from None
         except ExchangeError as error:
             raise Unavailable(f"Kubernetes gave no answer: {error}") from None
         if response.status == 401 and kept is not None:
@@ -160,12 +158,8 @@ def _refusal(status: _Status) -> Unavailable:
     return (Expired if status.code == 410 else Unavailable)(f"Kubernetes answered {status.code}: {status.message[:500]}")
 
 
-async def _request(access: Access, target: str, lines: _Lines | None) -> Response:
-    server = _url(access.server, "the server of the cluster")
-    by = access.proxy or proxy_for(server, os.environ)
-    proxy = _url(by, "the proxy") if by else None
-    target = server.path.rstrip("/") + target
-    headers = [("Host", host_port(*_place(server))), ("Accept", "application/json"), ("User-Agent", "rostra")]
+async def _request(route: HttpRoute, access: Access, target: str, lines: _Lines | None) -> Response:
+    headers = [("Host", host_port(*endpoint(route.server))), ("Accept", "application/json"), ("User-Agent", "rostra")]
     if access.token:
         headers.append(("Authorization", f"Bearer {access.token}"))
     response = Response(Tail(MAX_BYTES))
@@ -175,50 +169,7 @@ async def _request(access: Access, target: str, lines: _Lines | None) -> Respons
             response.tail = lines
         return True
 
-    reader, writer = await asyncio.open_connection(*_place(proxy or server))
-    try:
-        if proxy is not None and proxy.scheme == "https":
-            await writer.start_tls(client_context(), server_hostname=proxy.hostname)
-        if server.scheme == "https":
-            if proxy is not None:
-                await _tunnel(reader, writer, proxy, server)
-            await writer.start_tls(access.tls, server_hostname=access.server_name or server.hostname)
-        elif proxy is not None:
-            target, headers = f"http://{host_port(*_place(server))}{target}", headers + _login(proxy)
-        request = request_bytes("GET", target, headers)
-        await exchange((reader, writer), request, response, limit=MAX_BYTES if lines is None else None, wants_body=wants_body)
-    finally:
-        writer.transport.abort()
+    request = route.request("GET", route.server.path.rstrip("/") + target, headers)
+    streams = await route.open(access.tls, access.server_name)
+    await exchange(streams, request, response, limit=MAX_BYTES if lines is None else None, wants_body=wants_body)
     return response
-
-
-async def _tunnel(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, proxy: SplitResult, server: SplitResult) -> None:
-    """RFC 9110 section 9.3.6."""
-    place = host_port(*_place(server))
-    lines = [f"CONNECT {place} HTTP/1.1", f"Host: {place}", *map(": ".join, _login(proxy)), "", ""]
-    writer.write("\r\n".join(lines).encode())
-    try:
-        head = await reader.readuntil(b"\r\n\r\n")
-    except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
-        raise Unavailable(f"the proxy {proxy.hostname} gave no answer") from None
-    status = head.partition(b"\r\n")[0].partition(b" ")[2][:80].decode("latin-1")
-    if not status.startswith("2"):
-        raise Unavailable(f"the proxy {proxy.hostname} answered {status}")
-
-
-def _login(proxy: SplitResult) -> list[tuple[str, str]]:
-    secret = unquote(f"{proxy.username}:{proxy.password or ''}").encode()
-    return [("Proxy-Authorization", f"Basic {b64encode(secret).decode()}")] if proxy.username else []
-
-
-def _url(text: str, what: str) -> SplitResult:
-    """The error does not quote the URL, which may have a password."""
-    with suppress(ValueError):
-        url = urlsplit(text)
-        if url.scheme in PORTS and url.hostname and url.port != 0 and url.hostname.encode("idna"):
-            return url
-    raise Unavailable(f"{what} must be a URL that begins with https:// or http://")
-
-
-def _place(url: SplitResult) -> tuple[str, int]:
-    return url.hostname or "", url.port or PORTS[url.scheme]

@@ -17,14 +17,13 @@ from msgspec import Struct, field
 
 from rostra.common.client_tls import OwnTls, accept_old_services, client_context
 from rostra.common.model.addresses import host_port
+from rostra.connecting.rules import in_order
+from rostra.connecting.streams import Streams, race
 
-NEXT_ADDRESS_S: Final = 0.3
 MAX_LOOKUPS: Final = 64
 """Most threads for name look-ups. Further look-ups wait only while all of them hang."""
 SERVICE_PORTS: Final = {"domain": 53, "ftp": 21, "http": 80, "https": 443, "imap": 143, "imaps": 993, "ldap": 389, "smtp": 25, "ssh": 22}
 """Port names that work without /etc/services, which small images lack (IANA's registry)."""
-
-Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class DialError(Exception):
@@ -84,30 +83,8 @@ class Dialer(Struct):
         return [host]
 
     async def connect(self, host: str, port: int, tls: Tls | None = None) -> Streams:
-        """Returns the first connection that succeeds. Tries the addresses in order. The next attempt starts after ``NEXT_ADDRESS_S`` or
-        after a failure, while earlier ones continue (after RFC 8305). If all fail, raises the first ``DialError``."""
-        addresses = await self.addresses(host)
-        failures: list[DialError] = []
-        attempts: set[asyncio.Task[Streams]] = set()
-        try:
-            for number, address in enumerate(addresses, start=1):
-                attempts.add(asyncio.ensure_future(self._connect(address, port, host, tls)))
-                pause = None if number == len(addresses) else NEXT_ADDRESS_S
-                while attempts:
-                    done, attempts = await asyncio.wait(attempts, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
-                    for attempt in done:
-                        if (error := attempt.exception()) is None:
-                            return attempt.result()
-                        if not isinstance(error, DialError):
-                            raise error
-                        failures.append(error)
-                    if pause is not None:
-                        break
-        finally:
-            for attempt in attempts:
-                attempt.add_done_callback(_hang_up)
-                attempt.cancel()
-        raise failures[0] if failures else DialError(f"dial tcp: lookup {host}: no such host")
+        """Races the permitted addresses of ``host``. Raises ``DialError`` or ``NotPermitted``."""
+        return await race(await self.addresses(host), lambda address: self._connect(address, port, host, tls), DialError)
 
     async def _connect(self, address: str, port: int, host: str, tls: Tls | None) -> Streams:
         try:
@@ -180,7 +157,7 @@ class Dialer(Struct):
                 infos = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
                 # IPv4 first, as Consul prefers it for names that have both.
                 infos.sort(key=lambda info: info[0] != socket.AF_INET)
-                found = list(dict.fromkeys(str(info[4][0]) for info in infos))
+                found = in_order(infos)
             except (OSError, UnicodeError) as error:
                 none_such = isinstance(error, UnicodeError) or error.errno in (socket.EAI_NONAME, socket.EAI_NODATA)
                 problem = "no such host" if none_such else reason(error)
@@ -202,12 +179,6 @@ def _is_valid_for(certificate: Mapping[str, Any], name: str) -> bool:
     names = names or [value for part in certificate.get("subject", ()) for kind, value in part if kind == "commonName"]
     parent = name.lower().partition(".")[2]
     return any(each.lower() == name.lower() or ("." in parent and each.lower() == f"*.{parent}") for each in names)
-
-
-def _hang_up(attempt: asyncio.Task[Streams]) -> None:
-    """Closes a connection that succeeded after another one was chosen."""
-    if not attempt.cancelled() and attempt.exception() is None:
-        attempt.result()[1].transport.abort()
 
 
 def split_address(address: str, protocol: str = "tcp") -> tuple[str, int]:

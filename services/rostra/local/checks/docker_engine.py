@@ -17,7 +17,8 @@ import msgspec
 
 from rostra.common.client_tls import client_context
 from rostra.common.http_exchange import MAX_BODY, Response, Tail, exchange, request_bytes
-from rostra.local.checks.dialing import Dialer, DialError, Streams, Tls, reason
+from rostra.connecting.streams import Streams
+from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
 
 DEFAULT_HOST: Final = "unix:///var/run/docker.sock"
 PORT: Final = 2375

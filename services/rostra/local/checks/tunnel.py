@@ -12,7 +12,7 @@ import socket
 from collections.abc import AsyncIterator
 from typing import Final
 
-from rostra.local.checks.dialing import Streams
+from rostra.connecting.streams import Streams
 
 CHUNK: Final = 65_536
 

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.connecting.streams import open_streams
 from rostra.local.checks.udp import PROBE
 from rostra.local.records import STATED
 from rostra.local.sources.container_answers import Container
@@ -92,7 +93,7 @@ async def _is_closed(service: Service, transport: str, node_address: str) -> boo
             if transport == "udp":
                 await _exchange_datagram(service.address, service.port)
             else:
-                _, writer = await asyncio.open_connection(service.address, service.port)
+                _, writer = await open_streams(service.address, service.port)
                 writer.transport.abort()
     except OSError as error:
         # A published port may still be forwarded to a container that is gone. At another address, a missing route proves nothing:

@@ -20,8 +20,9 @@ from rostra.common.part import Part
 from rostra.common.telemetry import troubles
 from rostra.common.watches.follower import NEEDS_TOKEN_HEADER, NO_TOKEN, Follower
 from rostra.common.watches.plans import Plan
+from rostra.connecting.streams import Streams
 from rostra.errors import PermissionDenied, Unavailable
-from rostra.local.checks.dialing import Dialer, Streams
+from rostra.local.checks.dialing import Dialer
 from rostra.local.watches.handlers import handle
 
 log = logging.getLogger("rostra.local")

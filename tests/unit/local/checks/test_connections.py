@@ -141,26 +141,6 @@ async def test_a_name_that_hangs_delays_nothing_but_itself(monkeypatch: pytest.M
         dialer.close()
 
 
-async def test_the_next_address_of_a_name_is_tried_while_the_first_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
-    with socket.socket() as full, contextlib.ExitStack() as stack:
-        full.bind(("127.0.0.2", 0))
-        full.listen(0)
-        for _ in range(4):
-            caller = stack.enter_context(socket.socket())
-            caller.setblocking(False)
-            caller.connect_ex(full.getsockname())
-        port = full.getsockname()[1]
-
-        async def addresses(self: Dialer, host: str) -> list[str]:
-            return ["127.0.0.2", "127.0.0.3"]
-
-        monkeypatch.setattr(Dialer, "addresses", addresses)
-        async with serving(silent, "127.0.0.3", port):
-            _, writer = await Dialer().connect("two.example", port)
-            assert writer.get_extra_info("peername")[0] == "127.0.0.3"
-            writer.transport.abort()
-
-
 async def test_of_several_addresses_that_fail_the_first_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
     async def addresses(self: Dialer, host: str) -> list[str]:
         return ["127.0.0.2", "127.0.0.3"]

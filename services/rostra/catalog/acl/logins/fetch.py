@@ -1,4 +1,4 @@
-"""One HTTP request to a system that verifies credentials. Proxies are not used."""
+"""One HTTP request to a system that verifies credentials. It follows ``HTTPS_PROXY``, ``HTTP_PROXY`` and ``NO_PROXY``."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from collections.abc import Callable
 from functools import lru_cache
 from http import HTTPStatus
 from typing import Any, Final
-from urllib.parse import urljoin
+from urllib.parse import urljoin, urlsplit
 
 from msgspec import DecodeError, Struct, json
 
 from rostra.catalog.acl.logins.addresses import Target, check_next, refuse_exposed
 from rostra.common.client_tls import client_context
-from rostra.common.http_exchange import REDIRECTS, ExchangeError, Response, Tail, exchange, request_bytes
+from rostra.common.http_exchange import REDIRECTS, ExchangeError, Response, Tail, exchange
+from rostra.common.http_route import HttpRoute, ProxyError
 from rostra.errors import BadRequest, Unavailable
 
 TIMEOUT_S: Final = 4.0
@@ -74,18 +75,19 @@ async def fetch(
         async with asyncio.timeout(TIMEOUT_S):
             for _ in range(MAX_REDIRECTS + 1):
                 admit(target)
+                route = HttpRoute(urlsplit(target.origin))
                 context = await asyncio.to_thread(_context, authorities) if target.is_tls else None
-                page = await _exchange(target, context, _request(target, token and f"{scheme} {token}", body, body_type))
+                page = await _exchange(route, target, context, _request(route, target, token and f"{scheme} {token}", body, body_type))
                 if not page.location or page.status not in (REDIRECTS if body is None else _REDIRECTS_WITH_BODY):
                     return page
                 target = check_next(target, urljoin(target.origin + target.path, page.location).partition("#")[0])
                 if (token or body) and target.origin != page.target.origin:
                     raise Unavailable(f"{page.target.shown} redirects to {target.origin}, but credentials go only to the configured host")
     except TimeoutError:
-        raise Unavailable(f"{target.shown} did not answer within {TIMEOUT_S:g} s") from None
+        raise Unavailable(f"{target.shown} did not answer within {TIMEOUT_S:g} s{route.through}") from None
     except BadRequest as error:
         raise Unavailable(str(error)) from None
-    except (OSError, ValueError, ExchangeError) as error:
+    except (OSError, ValueError, ExchangeError, ProxyError) as error:
         raise Unavailable(f"{target.shown} cannot be read: {error or type(error).__name__}") from None
     raise Unavailable(f"{target.shown} was not reached within {MAX_REDIRECTS} redirects")
 
@@ -96,19 +98,19 @@ def _context(authorities: str) -> ssl.SSLContext:
     return client_context(authorities=authorities)
 
 
-def _request(target: Target, authorization: str, body: bytes | None, body_type: str) -> bytes:
+def _request(route: HttpRoute, target: Target, authorization: str, body: bytes | None, body_type: str) -> bytes:
     headers = {"Host": target.authority, "Accept": ACCEPT, "Accept-Encoding": "identity", "User-Agent": "rostra"}
     if authorization:
         headers["Authorization"] = authorization
     if body is not None:
         headers["Content-Type"] = body_type
-    return request_bytes("GET" if body is None else "POST", target.path, headers.items(), body or b"")
+    return route.request("GET" if body is None else "POST", target.path, headers.items(), body or b"")
 
 
-async def _exchange(target: Target, context: ssl.SSLContext | None, request: bytes) -> Page:
+async def _exchange(route: HttpRoute, target: Target, context: ssl.SSLContext | None, request: bytes) -> Page:
     response = Response(Tail(MAX_BYTES))
     try:
-        await exchange(await asyncio.open_connection(target.host, target.port, ssl=context), request, response, limit=MAX_BYTES)
+        await exchange(await route.open(context), request, response, limit=MAX_BYTES)
     except ExchangeError:  # its text quotes the answer, which the one who logs in may not see
         raise ExchangeError("the answer is not HTTP, or the connection was closed too early") from None
     if response.tail.total > MAX_BYTES:

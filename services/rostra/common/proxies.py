@@ -1,4 +1,4 @@
-"""Which proxy a request to Kubernetes takes, by the rules of kubectl (https://pkg.go.dev/golang.org/x/net/http/httpproxy).
+"""Which proxy a request takes, by the rules of Consul and kubectl (https://pkg.go.dev/golang.org/x/net/http/httpproxy).
 Those of urllib differ: it knows no networks in ``NO_PROXY``, and asks the proxy for a server on loopback."""
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ from typing import Final
 from urllib.parse import SplitResult, urlsplit
 
 PORTS: Final = {"http": 80, "https": 443}
+_LOOPBACK: Final = ("localhost", "localhost.", "127.0.0.0/8", "::1", "::ffff:127.0.0.0/104")
+"""Logins send secrets to these hosts without encryption, so no spelling of them may take the proxy."""
 
 
 def proxy_for(server: SplitResult, environment: Mapping[str, str]) -> str:
@@ -19,7 +21,7 @@ def proxy_for(server: SplitResult, environment: Mapping[str, str]) -> str:
         return environment.get(name.upper()) or environment.get(name, "")
 
     host, port = server.hostname or "", server.port or PORTS[server.scheme]
-    direct = ("localhost", "127.0.0.0/8", "::1", *variable("no_proxy").lower().split(","))
+    direct = (*_LOOPBACK, *variable("no_proxy").lower().split(","))
     if any(_covers(entry.strip(), host, port) for entry in direct):
         return ""
     proxy = variable(f"{server.scheme}_proxy")

@@ -1,0 +1,62 @@
+"""Races the addresses of a name with asyncio. The caller sets the time limit."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable, Sequence
+from ipaddress import ip_address
+from ssl import SSLError
+from typing import Any
+
+from rostra.connecting.rules import NEXT_ADDRESS_S, in_order, reported
+
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+async def open_streams(host: str, port: int, **options: Any) -> Streams:
+    """As ``asyncio.open_connection``, but a silent address does not hold up the others."""
+    if options.get("ssl"):
+        options.setdefault("server_hostname", host)
+    return await race(await _addresses(host), lambda address: asyncio.open_connection(address, port, **options))
+
+
+async def race(addresses: Sequence[str], connect: Callable[[str], Awaitable[Streams]], failure: type[Exception] = OSError) -> Streams:
+    """Returns the first connection that succeeds, and closes the others. Raises a ``failure`` when all addresses have failed with one.
+    Any other error is raised at once. So is an ``SSLError``: a silent address must not turn a wrong certificate into a timeout."""
+    if len(addresses) == 1:
+        return await connect(addresses[0])
+    waiting = list(reversed(addresses))
+    attempts: list[asyncio.Future[Streams]] = []
+    failures: list[BaseException] = []
+    try:
+        while waiting or attempts:
+            if waiting:
+                attempts.append(asyncio.ensure_future(connect(waiting.pop())))
+            await asyncio.wait(attempts, timeout=NEXT_ADDRESS_S if waiting else None, return_when=asyncio.FIRST_COMPLETED)
+            for attempt in [each for each in attempts if each.done()]:
+                attempts.remove(attempt)
+                if (error := attempt.exception()) is None:
+                    return attempt.result()
+                if isinstance(error, SSLError) or not isinstance(error, failure):
+                    raise error
+                failures.append(error)
+    finally:
+        for attempt in attempts:
+            attempt.add_done_callback(_hang_up)
+            attempt.cancel()
+    raise reported(failures)
+
+
+async def _addresses(host: str) -> list[str]:
+    try:
+        ip_address(host)
+    except ValueError:
+        return in_order(await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM))
+    return [host]
+
+
+def _hang_up(attempt: asyncio.Future[Streams]) -> None:
+    """Closes a connection that succeeded, but was not chosen."""
+    if not attempt.cancelled() and attempt.exception() is None:
+        attempt.result()[1].transport.abort()
