@@ -58,16 +58,22 @@ def clock(time_ms: int) -> str:
     return time.strftime("%H:%M:%S" if then[:3] == today[:3] else "%Y-%m-%d %H:%M:%S", then)
 
 
+def parse_time(text: str) -> datetime:
+    """The time that a flag names; local if it has no zone. A time of day is the last one that has passed. Raises ``ValueError``."""
+    if "-" in text.partition(":")[0]:
+        return datetime.fromisoformat(text)
+    of_day = clock_time.fromisoformat(text)
+    now = datetime.now(of_day.tzinfo)
+    today = datetime.combine(now.date(), of_day)
+    return today if today.timestamp() <= now.timestamp() else today - timedelta(days=1)
+
+
 def time_ms(text: str) -> int:
-    """The time that a flag names, in milliseconds since 1970. A time of day is the last one that has passed."""
-    now = datetime.now().astimezone()
+    """The time of ``-since``, in milliseconds since 1970."""
     try:
-        if "-" in text:
-            return round(datetime.fromisoformat(text).astimezone().timestamp() * 1000)
-        begin = datetime.combine(now.date(), clock_time.fromisoformat(text)).astimezone()
+        return round(parse_time(text).astimezone().timestamp() * 1000)
     except (ValueError, OverflowError):
         raise BadRequest(f'rostra changes: -since "{text}" is no time, like 14:02 or 2026-12-18T14:02:07', field="since") from None
-    return round((begin if begin <= now else begin - timedelta(days=1)).timestamp() * 1000)
 
 
 def duration(duration_ms: int) -> str:

@@ -6,24 +6,20 @@ import json
 import sys
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
-from datetime import UTC, datetime
-from difflib import unified_diff
-from itertools import islice, pairwise
-from typing import Final, cast
+from datetime import UTC
+from typing import cast
 
-from rostra.cli.console_data import time_ms
+from rostra.cli.console_data import parse_time
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import FILTERED_HEADER, Api
 from rostra.cli.key_store import KeyStore, key_argument
+from rostra.cli.line_diff import LineDiff
 from rostra.cli.output import complain, print_bytes, print_line, visible
 from rostra.client import history
 from rostra.client.arguments import Moment
 from rostra.client.errors import ClientError
 from rostra.client.values import Difference, Entry
 from rostra.errors import BadRequest, NotFound, RostraError
-
-WORK_MAX: Final = 20_000_000
-"""Lines times changed lines. The time of ``difflib`` grows with this product, to minutes for one value."""
 
 
 def talk(api: Api, dialogue: history.Dialogue[history.Result]) -> history.Result:
@@ -52,9 +48,15 @@ def key_of(api: Api, options: Namespace) -> str:
 
 def moment(flag: str, text: str) -> Moment:
     try:
-        return int(text) if text.isdecimal() else datetime.fromtimestamp(time_ms(text) / 1000, UTC)
-    except (BadRequest, ValueError):
+        if text.isdecimal():
+            return int(text)
+        time = parse_time(text)
+        first, second = (time.replace(fold=fold).astimezone(UTC) for fold in (0, 1))
+    except (ValueError, OverflowError):
         raise BadRequest(f'Error! -{flag} "{text}" is no index and no time, like 14:02 or 2026-12-18T14:02:07', field=flag) from None
+    if first != second:
+        raise BadRequest(f'Error! -{flag} "{text}" is skipped or repeated when the clocks change: add its offset, like +01:00', field=flag)
+    return first
 
 
 def print_past(options: Namespace) -> None:
@@ -73,9 +75,10 @@ def print_past(options: Namespace) -> None:
 
 def print_differences(differences: Iterable[Difference]) -> None:
     """A line for each key, and below it the lines of its value that differ."""
+    diff = LineDiff()
     for each in differences:
         print_line(f"{visible(each.key)}: {_described(each.before)} → {_described(each.after)}")
-        for line in _changed_lines(each):
+        for line in _changed_lines(each, diff):
             print_line(line)
     sys.stdout.flush()  # a question may follow on standard error
 
@@ -86,11 +89,9 @@ def _described(entry: Entry | None) -> str:
     return ("1 byte" if len(entry.value) == 1 else f"{len(entry.value)} bytes") + (f" with flags {entry.flags}" if entry.flags else "")
 
 
-def _changed_lines(difference: Difference) -> Iterator[str]:
+def _changed_lines(difference: Difference, diff: LineDiff) -> Iterator[str]:
     values = [entry.value if entry else b"" for entry in (difference.before, difference.after)]
     if any(b"\0" in value or value.decode(errors="replace").encode() != value for value in values):
         return iter(["  (binary)"])
     old, new = (value.decode().split("\n") if value else [] for value in values)
-    if min(len(old), len(new)) * len(set(pairwise(old)) ^ set(pairwise(new))) > WORK_MAX:
-        return iter(["  (too many lines differ to show them)"])
-    return islice(unified_diff(old, new, lineterm=""), 2, None)
+    return diff.unified(old, new) or iter(["  (too many lines differ to show them)"])

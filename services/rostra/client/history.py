@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Generator, Iterable, Mapping, Sequence
-from datetime import UTC
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final, TypeAlias, TypeVar
 
 from rostra.client.arguments import Moment
@@ -21,6 +21,8 @@ FILTERED: Final = "x-consul-results-filtered-by-acls"
 NOT_UTF8: Final = "\ufffd"
 """JSON has this for each such byte of a name. To write that name would create another key."""
 STALE: Final = "index is stale"
+CLOCK_SKEW: Final = timedelta(minutes=1)
+"""A time may be so far ahead of this machine's clock, and not count as the future."""
 ACCEPTED: Final = (200, 404, 409, 501)
 """The statuses that a dialogue must get. For any other, its caller raises an error."""
 
@@ -55,12 +57,49 @@ def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tupl
 def entries(key: str, recurse: bool, at: Moment | None) -> Dialogue[tuple[list[Entry], Mapping[str, str]]]:
     """The keys at that moment, or now, and the headers of the answer."""
     if at is not None:
-        past, headers = yield from versions(key, recurse, _at(at))
+        past, headers = yield from _past(key, recurse, at)
         return _entries(past), headers
     answer = yield "GET", f"/v1/kv/{quote(key)}", {"recurse": ""} if recurse else {}, b""
     found = map(Entry.from_json, [] if answer.status == 404 else json.loads(answer.body))
     # If a//b has no keys, the agent answers with those of a/b. A rollback would delete them.
     return [entry for entry in found if entry.key.startswith(key)], answer.headers
+
+
+def _past(key: str, recurse: bool, moment: Moment) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
+    """The versions that the keys had at the moment. The index or time of a version means that version, also if the leader's clock was set
+    back later. Of a single key, it may be older than the complete history."""
+    named = yield from _named(key, recurse, moment)
+    if not named:
+        return (yield from versions(key, recurse, _at(moment)))
+    if recurse:
+        return (yield from versions(key, recurse, _at(max(each["Index"] for each in named))))
+    (version,) = named
+    found, headers = yield from versions(key, recurse, {"version": str(version["Index"])})
+    same = [each for each in found["Versions"] if each["Time"] == version["Time"]]
+    if not same:
+        raise Conflict(f'the version {version["Index"]} of "{key}" was dropped meanwhile', 409)
+    return {**found, "Versions": [each for each in same if not each["Deleted"]]}, headers
+
+
+def _named(key: str, recurse: bool, moment: Moment) -> Dialogue[list[dict[str, Any]]]:
+    """The versions with exactly this index or time, without values. Raises ``Conflict`` if the moment has two meanings."""
+    if recurse and isinstance(moment, int):
+        return []  # for a prefix, an index is always one of this cluster's log
+    known, headers = yield from versions(key, recurse, {"no-values": ""})
+    if isinstance(moment, int):
+        named = [each for each in known["Versions"] if each["Index"] == moment]
+        is_in_log = known["CompleteFrom"] <= moment <= int(headers["x-consul-index"])
+        if len(named) > 1 or (is_in_log and any(each["Restored"] for each in named)):
+            raise Conflict(f'the index {moment} was used again after "{key}" came from a backup: give the time of the version', 409)
+        return [] if is_in_log else named
+    time = moment.astimezone(UTC)
+    named = [each for each in known["Versions"] if each["Time"] and datetime.fromisoformat(each["Time"]) == time]
+    if len({each["Key"] for each in named}) < len(named):
+        indexes = sorted(each["Index"] for each in named)
+        raise Conflict(f"several versions of a key have this time: give the index of one, from {indexes[0]} to {indexes[-1]}", 409)
+    if recurse and any(each["Restored"] for each in named):
+        raise Conflict(f'the history of "{key}" is complete only from index {known["CompleteFrom"]} on', 409)
+    return named
 
 
 def _at(moment: Moment) -> dict[str, str]:
@@ -73,19 +112,33 @@ def _entries(history: Mapping[str, Any]) -> list[Entry]:
 
 
 def diff(key: str, recurse: bool, since: Moment | None, until: Moment | None) -> Dialogue[tuple[Difference, ...]]:
-    """Without ``since``, the change at the index ``until``, or the last one."""
-    if since is None and until is None:
-        known, _ = yield from versions(key, recurse, {"no-values": ""})
-        until = max((each["Index"] for each in known["Versions"] if each["Time"] and not each["Restored"]), default=None)
-        if until is None:
-            raise Conflict(f'no change of "{key}" is known since index {known["CompleteFrom"]}', 409)
+    """Without ``since``, the change with the index or time ``until``, or the last one."""
     if since is None:
-        if not isinstance(until, int):
-            raise BadSetting("a difference that ends at a time needs a beginning too")
-        since = max(until - 1, 0)
+        indexes = yield from _indexes_of_change(key, recurse, until)
+        old, _ = yield from versions(key, recurse, _at(max(min(indexes) - 1, 0)))
+        new, _ = yield from versions(key, recurse, _at(max(indexes)))
+        return _differences(_entries(old), _entries(new))
     before, _ = yield from entries(key, recurse, since)
     after, _ = yield from entries(key, recurse, until)
     return _differences(before, after)
+
+
+def _indexes_of_change(key: str, recurse: bool, moment: Moment | None) -> Dialogue[list[int]]:
+    """The index of the change at the moment, or of the last change. Changes of several keys can have the same time."""
+    if moment is None:
+        known, _ = yield from versions(key, recurse, {"no-values": ""})
+        last = max((each["Index"] for each in known["Versions"] if each["Time"] and not each["Restored"]), default=None)
+        if last is None:
+            raise Conflict(f'no change of "{key}" is known since index {known["CompleteFrom"]}', 409)
+        return [last]
+    named = yield from _named(key, recurse, moment)
+    if any(each["Restored"] for each in named):
+        raise Conflict("a difference that ends at a version from a backup needs a beginning too", 409)
+    if isinstance(moment, int):
+        return [moment]
+    if not named:
+        raise BadSetting("no version has exactly this time, so the difference needs a beginning too")
+    return [each["Index"] for each in named]
 
 
 def _differences(before: Iterable[Entry], after: Iterable[Entry]) -> tuple[Difference, ...]:
@@ -101,9 +154,11 @@ def _content(entry: Entry | None) -> tuple[bytes, int] | None:
 def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[Batch], list[str]]]:
     """What a rollback would do, its transactions, and why it may be partial. Raises ``Conflict`` if one of the keys is locked."""
     present, _ = yield from entries(key, recurse, None)
-    history, headers = yield from versions(key, recurse, _at(to))
+    history, headers = yield from _past(key, recurse, to)
     past = _entries(history)
     differences = tuple(each for each in _differences(present, past) if NOT_UTF8 not in each.key)
+    if not differences and isinstance(to, datetime) and _is_future(to, history):
+        raise Conflict(f"{to.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ} is in the future: check the date and the time zone", 409)
     steps = list(batches(map(_write, differences), OPERATIONS_MAX))
     risks = [f"the rollback is not atomic: it takes {len(steps)} transactions"] if len(steps) > 1 else []
     if headers.get(FILTERED) == "true":
@@ -112,6 +167,12 @@ def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[B
         risks.append("keys whose names are not UTF-8 stay as they are")
     is_final = history["Keep"] == 1 and any(each.after for each in differences)  # a deletion displaces no version
     return Rollback(differences, None if is_final else int(headers["x-consul-index"])), steps, risks
+
+
+def _is_future(time: datetime, history: Mapping[str, Any]) -> bool:
+    """The times of the versions count too, because the leader's clock may be ahead."""
+    passed = [datetime.now(UTC), *(datetime.fromisoformat(each["Time"]) for each in history["Versions"] if each["Time"])]
+    return time.astimezone(UTC) > max(passed) + CLOCK_SKEW
 
 
 def _write(change: Difference) -> Write:

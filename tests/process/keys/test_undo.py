@@ -8,6 +8,7 @@ import pty
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -18,6 +19,7 @@ import pytest
 
 from rostra.cli.main import main
 from rostra.client import BadSetting, Client, Conflict, sync
+from tests.support.waiting import eventually
 
 from ..deploy.previous import NoHistory, prepared_version, third_version
 from ..harness.deployment import Deployment, dev_agent
@@ -114,6 +116,59 @@ def test_the_versions_show_author_size_flags_and_deletions(closed: Deployment, k
     assert [version.value for version in keys.history("c/", recurse=True).versions] == [None, b"one", b""]
 
 
+@pytest.fixture
+def zone(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[str], None]]:
+    """Sets the time zone of this process."""
+
+    def move_to(name: str) -> None:
+        monkeypatch.setenv("TZ", name)
+        time.tzset()
+
+    yield move_to
+    monkeypatch.undo()
+    time.tzset()
+
+
+def test_the_index_and_the_time_of_a_row_mean_that_row_in_every_zone(zone: Callable[[str], None], kv: Kv, keys: sync.Keys) -> None:
+    for value in "123":
+        assert kv("put", "c/a", value).code == 0
+    zone("NPT-5:45")
+    rows = [line.split() for line in kv("history", "c/a").out.splitlines()[1:]]
+    records = json.loads(kv("history", "-format=json", "c/a").out)["Versions"]
+    zone("EST5EDT,M3.2.0,M11.1.0")
+    for value, row, record, version in zip("321", rows, records, keys.history("c/a").versions, strict=True):
+        assert keys.get("c/a", at=version.time).value == keys.diff("c/a", until=version.time)[0].after.value == value.encode()
+        for moment in (row[0], row[1], row[1].partition("T")[2], record["Time"]):
+            assert kv("get", "-at", moment, "-recurse", "c/").out == f"c/a:{value}\n"
+            assert kv("diff", "-to", moment, "c/a").out.endswith(f"\n+{value}\n")
+            if moment == row[1]:
+                keys.put("c/a", "bad")
+            assert (kv("rollback", "-yes", "-to", moment, "c/a").err, keys.get("c/a").value) == ("", value.encode())
+    for unclear in ("2026-11-01T01:30:00", "2026-03-08T02:30:00"):
+        assert "add its offset" in kv("rollback", "-yes", "-to", unclear, "c/a").err
+
+
+def test_a_rollback_to_a_time_without_its_fraction_warns(kv: Kv, keys: sync.Keys) -> None:
+    enabled_s = int(time.time())
+    eventually(lambda: time.time() > enabled_s + 1.1, 10, "the history has the beginning of this second")
+    keys.put("c/a", "x")
+    (version,) = keys.history("c/a").versions
+    assert f"To keep them, use -to {version.index}." in kv("rollback", "-to", version.time.isoformat(timespec="seconds"), "c/a").err
+
+
+def test_a_row_from_before_the_history_or_from_a_backup_can_be_given_back(kv: Kv, keys: sync.Keys, tmp_path: Path) -> None:
+    keys.put("d/a", "1")
+    assert kv("history", "enable", "d/").code == kv("put", "d/a", "2").code == kv("delete", "d/a").code == 0
+    deleted, second, first = keys.history("d/a").versions
+    assert (first.time, kv("rollback", "-yes", "-to", str(first.index), "d/a").code, keys.get("d/a").value) == (None, 0, b"1")
+    assert main(["snapshot", "save", f"{tmp_path}/s"]) == main(["snapshot", "restore", f"{tmp_path}/s"]) == 0
+    assert [keys.get("d/a", at=at).value for at in (first.index, second.index, second.time)] == [b"1", b"2", b"2"]
+    assert keys.get("d/a", at=deleted.time) is None
+    for moment in (str(first.index), second.time.isoformat()):
+        assert "complete only from" in kv("rollback", "-yes", "-recurse", "-to", moment, "d/").err
+    assert kv("history", "disable", "d/").code == 0
+
+
 def test_a_key_may_have_the_name_of_a_subcommand(kv: Kv, keys: sync.Keys) -> None:
     assert kv("history", "enable", "-keep=3", "list").code == 0
     keys.put("list", "x")
@@ -145,7 +200,7 @@ def test_a_long_text_is_compared_unless_most_of_it_differs(kv: Kv, keys: sync.Ke
     keys.put("c/a", "\n".join(lines))
     keys.put("c/a", "\n".join(lines).replace("\n777\n", "\nx\n"))
     assert "\n-777\n+x\n" in kv("diff", "c/a").out
-    keys.put("c/a", "\n".join(f"{line}\n-" for line in lines[::2]))
+    keys.put("c/a", "\n".join(reversed(lines)))
     assert kv("diff", "c/a").out.splitlines()[1:] == ["  (too many lines differ to show them)"]
 
 
@@ -196,6 +251,8 @@ def test_a_dropped_version_never_looks_like_a_missing_key(closed: Deployment, kv
         (["get", "-at=5", "-keys", "c/"], "-at cannot be used with -keys"),
         (["get", f"-at={2**40}", "c/a"], "400"),
         (["rollback", "-yes", "-recurse", "c/"], '-to "" is no index and no time'),
+        (["rollback", "-yes", "-to=2999-01-01T00:00Z", "c/a"], "is in the future"),
+        (["get", "-at=0001-01-01T00:00+10:00", "c/a"], "is no index and no time"),
         (["rollback", "-yes", "-to=5"], "Missing KEY"),
         (["diff", "-to=14:02", "c/a"], "needs a beginning"),
         (["history", "enable", "-keep=0", "d/"], "keep"),

@@ -40,7 +40,7 @@ def run(arguments: Sequence[str]) -> None:
 
 def _row(version: Version, size: int) -> Sequence[str]:
     index = f"{version.index}{' (backup)' if version.is_restored else ''}"
-    time = f"{version.time.astimezone():%Y-%m-%dT%H:%M:%S}" if version.time else "unknown"
+    time = version.time.astimezone().isoformat(timespec="microseconds") if version.time else "unknown"
     return index, time, version.author, "deleted" if version.value is None else str(size), str(version.flags), version.key
 
 

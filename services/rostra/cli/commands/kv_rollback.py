@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime, timedelta
 
-from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.key_history import key_of, moment, print_differences, talk
 from rostra.cli.output import can_ask, complain, is_agreed, print_line, tracked
 from rostra.client import history
+from rostra.client.values import Version
 from rostra.errors import Conflict
 
 
@@ -35,6 +37,8 @@ def run(arguments: Sequence[str]) -> None:
     if not steps:
         print_line(f"Nothing differs from {options.to}.")
         return
+    if isinstance(to, datetime) and not to.microsecond:
+        _warn_of_same_second(api, options, to)
     if rollback.undo_to is None:
         complain("Warning: this cannot be undone, because the prefix keeps only one version.")
     keys = "1 key" if len(rollback.differences) == 1 else f"{len(rollback.differences)} keys"
@@ -45,3 +49,11 @@ def run(arguments: Sequence[str]) -> None:
     for number in tracked(range(len(steps)), "Restoring"):
         talk(api, history.apply(steps, number))
     print_line(f"Success! Rolled back {keys}")
+
+
+def _warn_of_same_second(api: Api, options: Namespace, to: datetime) -> None:
+    """The time may be that of a version, without its fraction."""
+    known, _ = talk(api, history.versions(key_of(api, options), options.recurse, {"no-values": ""}))
+    later = [each.index for each in map(Version.from_json, known["Versions"]) if each.time and to < each.time < to + timedelta(seconds=1)]
+    if later:
+        complain(f"Warning: this also undoes the changes within the second {options.to}. To keep them, use -to {max(later)}.")
