@@ -143,6 +143,14 @@ def test_a_span_has_no_unknown_path_and_a_refused_call_is_no_error_of_the_server
     assert ({key: value for key, value in attributes(span).items() if not key.startswith("rostra.")}, span.status.code) == (wanted, 0)
 
 
+def test_an_unusual_method_names_no_span(six: Deployment, collector: Collector) -> None:
+    trace = uuid.uuid4().hex
+    send(six, "PURGE", "/v1/kv/a", status=405, traceparent=f"00-{trace}-00f067aa0ba902b7-01")
+    span = server_span(collector, trace)
+    assert attributes(span).items() >= {("http.request.method", "_OTHER"), ("http.request.method_original", "PURGE")}
+    assert span.name == "HTTP"
+
+
 def test_a_collector_gets_one_trace_from_three_processes(six: Deployment, collector: Collector) -> None:
     trace, parent = uuid.uuid4().hex, "00f067aa0ba902b7"
     name = send(six, "PUT", f"/v1/kv/a?token={SECRET}", VALUE, traceparent=f"00-{trace}-{parent}-01", tracestate="a=1 2, b=3")

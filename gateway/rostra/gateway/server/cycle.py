@@ -29,6 +29,8 @@ from rostra.views.reader import Outcome
 
 STREAM_BUFFER_BYTES: Final = 256 * 1024
 """Buffered bytes of a streamed body at which reading from the client pauses."""
+SPAN_METHODS: Final = frozenset({"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "QUERY", "TRACE"})
+"""The methods that a span may name, by the conventions of OpenTelemetry."""
 
 
 class Cycle(Reply):
@@ -93,7 +95,8 @@ class Cycle(Reply):
             if ID_KEY in headers or PARENT_KEY in headers:
                 self.trace = accept(headers.get(ID_KEY, ""), headers.get(PARENT_KEY, ""), headers.get(STATE_KEY, ""))
             if SPANS.start is not None:
-                span = SPANS.start("gateway", f"{head.method} {route.path}" if route else head.method or "HTTP", self.trace)
+                method = head.method if head.method in SPAN_METHODS else "HTTP"
+                span = SPANS.start("gateway", f"{method} {route.path}" if route else method, self.trace)
                 self.trace, self.step = span.trace, Step(span.trace, span)
             is_question = route is not None and route.is_question
             ready = self.ready or self.door.rules.refusal(
@@ -175,10 +178,12 @@ class Cycle(Reply):
             self.step.trace = ""
             return
         about: dict[str, str | int] = {
-            "http.request.method": head.method or "_OTHER",
+            "http.request.method": head.method if head.method in SPAN_METHODS else "_OTHER",
             "url.scheme": "https" if self._protocol.is_tls else "http",
             "url.path": head.route.path if head.route else "/REDACTED",  # the true path may have a key or a token
         }
+        if head.method and head.method not in SPAN_METHODS:
+            about["http.request.method_original"] = head.method
         if head.route:
             about["http.route"] = head.route.path
         if start:

@@ -227,7 +227,7 @@ def _file_key(header: bytes, keys: Sequence[X25519PrivateKey]) -> bytes:
 
 
 def _own_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
-    """The share and the wrapped file key of each stanza of the type X25519. Other types are ignored."""
+    """The share and the wrapped file key of each stanza of the type X25519. Of other types, only the form is checked."""
     if not header.startswith(_VERSION + b"\n"):
         raise BadSnapshot("the sealed snapshot is damaged, or has another version of the format than age v1")
     found, place = [], len(_VERSION) + 1
@@ -237,6 +237,11 @@ def _own_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
         place, (kind, *arguments) = stanza.end(), stanza[1].split()
         if kind == b"X25519":
             found.append((_from_base64(b" ".join(arguments), KEY_BYTES), _from_base64(stanza[2], FILE_KEY_BYTES + TAG_BYTES)))
+        else:
+            body = stanza[2].replace(b"\n", b"")
+            _from_base64(body, len(body) * 3 // 4)
+        if kind == b"scrypt" and stanza.span() != (len(_VERSION) + 1, len(header)):  # a passphrase excludes other recipients
+            raise BadSnapshot(_DAMAGED_HEADER)
     return found
 
 
