@@ -18,6 +18,7 @@ from google.protobuf.message import Message
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 
+from rostra.standard.health_pb2 import HealthListResponse
 from rostra.standard.status_pb2 import BadRequest, Status
 from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2, catalog_pb2_grpc, dns_pb2, dns_pb2_grpc, gossip_pb2, gossip_pb2_grpc
 from rostra.v1.common_pb2 import CONSISTENCY_CONSISTENT, CONSISTENCY_STALE, ErrorDetail, Hello, ReadOptions
@@ -112,7 +113,46 @@ def test_a_refused_write_names_the_field(channel: grpc.Channel) -> None:
     assert "node" in str(refused.value.details()).lower()
     trailers = dict(refused.value.trailing_metadata())
     (detail,) = Status.FromString(trailers["grpc-status-details-bin"]).details
-    assert BadRequest.FromString(detail.value).field_violations[0].field == ErrorDetail.FromString(trailers["rostra-error-bin"]).field != ""
+    assert BadRequest.FromString(detail.value).field_violations[0].field == "registration.node.name"
+    assert ErrorDetail.FromString(trailers["rostra-error-bin"]).field == "Node", "as in version 0.4"
+
+
+@pytest.mark.parametrize("letter", ["x", "界"])
+@pytest.mark.parametrize("length", [600, 9400, 80_000])
+def test_a_long_error_keeps_its_code_and_over_http_its_text(node: Deployment, length: int, letter: str) -> None:
+    value, reason = letter * length, "'): Value is too long (limit: 512 characters)"
+    request, tagged = registration("long", "127.0.0.1", "long"), registration("long", "127.0.0.1", "long")
+    request.registration.service.meta["a"] = value
+    tagged.registration.service.tagged_addresses[value].port = 70_000
+    local = agent_pb2.RegisterServiceRequest(service=request.registration.service)
+    with grpc.insecure_channel(node.grpc_address, options=[("grpc.absolute_max_metadata_size", 8192)]) as strict:  # Java's limit
+        register = catalog_pb2_grpc.CatalogServiceStub(strict).Register
+        for call, field, end in (
+            (partial(register, request), "registration.service.meta", reason),
+            (partial(register, tagged), "registration.service.tagged_addresses", "is not a port (0 to 65535)"),
+            (partial(agent_pb2_grpc.AgentServiceStub(strict).RegisterService, local), "service.meta", reason),
+        ):
+            with pytest.raises(grpc.RpcError) as refused:
+                call(timeout=LIMIT_S, metadata=[("x-request-id", "r" * 64)])
+            assert (refused.value.code(), refused.value.details()[-len(end) :]) == (grpc.StatusCode.INVALID_ARGUMENT, end)
+            (detail,) = Status.FromString(dict(refused.value.trailing_metadata())["grpc-status-details-bin"]).details
+            assert BadRequest.FromString(detail.value).field_violations[0].field == field
+        with pytest.raises(grpc.RpcError) as refused:
+            health_pb2_grpc.HealthStub(strict).Check(health_pb2.HealthCheckRequest(service=value), timeout=LIMIT_S)
+        assert refused.value.code() is grpc.StatusCode.NOT_FOUND
+    for path, body in {
+        "/v1/agent/service/register": {"Name": "long", "Meta": {"a": value}},
+        "/v1/agent/check/register": {"Name": "long", "TTL": "1m", "ServiceID": value},
+        "/v1/catalog/register": {"Node": "long", "Address": "127.0.0.1", "Service": {"Service": "long", "Meta": {"a": value}}},
+    }.items():
+        answer = node.api.put(path, body)
+        assert (answer.is_error, value in answer.text) == (True, True), (path, answer.text[:200])
+
+
+def test_the_health_of_all_services_is_listed(channel: grpc.Channel) -> None:
+    statuses = HealthListResponse.FromString(channel.unary_unary("/grpc.health.v1.Health/List")(b"", timeout=LIMIT_S)).statuses
+    assert statuses.keys() >= {"", *PUBLIC} - {"rostra.v1.DnsService"}
+    assert {each.status for each in statuses.values()} == {health_pb2.HealthCheckResponse.SERVING}
 
 
 def test_members_are_listed_and_watched(node: Deployment, channel: grpc.Channel) -> None:

@@ -45,6 +45,11 @@ class HealthStub(object):
                 request_serializer=rostra_dot_standard_dot_health__pb2.HealthCheckRequest.SerializeToString,
                 response_deserializer=rostra_dot_standard_dot_health__pb2.HealthCheckResponse.FromString,
                 _registered_method=True)
+        self.List = channel.unary_unary(
+                '/rostra.standard.Health/List',
+                request_serializer=rostra_dot_standard_dot_health__pb2.HealthListRequest.SerializeToString,
+                response_deserializer=rostra_dot_standard_dot_health__pb2.HealthListResponse.FromString,
+                _registered_method=True)
         self.Watch = channel.unary_stream(
                 '/rostra.standard.Health/Watch',
                 request_serializer=rostra_dot_standard_dot_health__pb2.HealthCheckRequest.SerializeToString,
@@ -58,6 +63,13 @@ class HealthServicer(object):
 
     def Check(self, request, context):
         """Check returns the status. A service that is not served gives NOT_FOUND.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def List(self, request, context):
+        """List returns the status of each service, and of the whole server.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -77,6 +89,11 @@ def add_HealthServicer_to_server(servicer, server):
                     servicer.Check,
                     request_deserializer=rostra_dot_standard_dot_health__pb2.HealthCheckRequest.FromString,
                     response_serializer=rostra_dot_standard_dot_health__pb2.HealthCheckResponse.SerializeToString,
+            ),
+            'List': grpc.unary_unary_rpc_method_handler(
+                    servicer.List,
+                    request_deserializer=rostra_dot_standard_dot_health__pb2.HealthListRequest.FromString,
+                    response_serializer=rostra_dot_standard_dot_health__pb2.HealthListResponse.SerializeToString,
             ),
             'Watch': grpc.unary_stream_rpc_method_handler(
                     servicer.Watch,
@@ -112,6 +129,33 @@ class Health(object):
             '/rostra.standard.Health/Check',
             rostra_dot_standard_dot_health__pb2.HealthCheckRequest.SerializeToString,
             rostra_dot_standard_dot_health__pb2.HealthCheckResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def List(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.standard.Health/List',
+            rostra_dot_standard_dot_health__pb2.HealthListRequest.SerializeToString,
+            rostra_dot_standard_dot_health__pb2.HealthListResponse.FromString,
             options,
             channel_credentials,
             insecure,

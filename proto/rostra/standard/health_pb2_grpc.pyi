@@ -37,6 +37,8 @@ class HealthStub:
     def __new__(cls, channel: _aio.Channel) -> HealthAsyncStub: ...
     Check: _grpc.UnaryUnaryMultiCallable[_health_pb2.HealthCheckRequest, _health_pb2.HealthCheckResponse]
     """Check returns the status. A service that is not served gives NOT_FOUND."""
+    List: _grpc.UnaryUnaryMultiCallable[_health_pb2.HealthListRequest, _health_pb2.HealthListResponse]
+    """List returns the status of each service, and of the whole server."""
     Watch: _grpc.UnaryStreamMultiCallable[_health_pb2.HealthCheckRequest, _health_pb2.HealthCheckResponse]
     """Watch sends the status, and then each change."""
 
@@ -47,6 +49,8 @@ class HealthAsyncStub(HealthStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     Check: _aio.UnaryUnaryMultiCallable[_health_pb2.HealthCheckRequest, _health_pb2.HealthCheckResponse]  # type: ignore[assignment]
     """Check returns the status. A service that is not served gives NOT_FOUND."""
+    List: _aio.UnaryUnaryMultiCallable[_health_pb2.HealthListRequest, _health_pb2.HealthListResponse]  # type: ignore[assignment]
+    """List returns the status of each service, and of the whole server."""
     Watch: _aio.UnaryStreamMultiCallable[_health_pb2.HealthCheckRequest, _health_pb2.HealthCheckResponse]  # type: ignore[assignment]
     """Watch sends the status, and then each change."""
 
@@ -60,6 +64,14 @@ class HealthServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_health_pb2.HealthCheckResponse, _abc.Awaitable[_health_pb2.HealthCheckResponse]]:
         """Check returns the status. A service that is not served gives NOT_FOUND."""
+
+    @_abc_1.abstractmethod
+    def List(
+        self,
+        request: _health_pb2.HealthListRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_health_pb2.HealthListResponse, _abc.Awaitable[_health_pb2.HealthListResponse]]:
+        """List returns the status of each service, and of the whole server."""
 
     @_abc_1.abstractmethod
     def Watch(

@@ -314,7 +314,7 @@ Global___ReadMeta: _TypeAlias = ReadMeta  # noqa: Y015
 @_typing.final
 class ErrorDetail(_message.Message):
     """ErrorDetail describes the error of a failed call, so that a client can raise the same error as the server. It is in the trailing metadata
-    "rostra-error-bin" or in a stream message. A call also has field and retry_after_ms in gRPC's standard error details.
+    "rostra-error-bin" or in a stream message. A call also has request_field and retry_after_ms in gRPC's standard error details.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -325,16 +325,21 @@ class ErrorDetail(_message.Message):
     LEADER_FIELD_NUMBER: _builtins.int
     RETRY_AFTER_MS_FIELD_NUMBER: _builtins.int
     TRIED_FIELD_NUMBER: _builtins.int
+    REQUEST_FIELD_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """Kind of error: the class name in rostra.errors, for example "NotLeader"."""
     message: _builtins.str
     """One line for a person."""
     field: _builtins.str
-    """For bad requests: the invalid field in the caller's spelling."""
+    """For bad requests: the invalid field, often with its name in the HTTP API."""
     leader: _builtins.str
     """Name of the leader's node, if the server is not the leader and knows it."""
     retry_after_ms: _builtins.int
     """Milliseconds after which the client may try again, if the server is busy or the conflict ends by itself."""
+    request_field: _builtins.str
+    """The path of that field in the request, such as "registration.service.port"; empty if the request has no such field. Absent in stream
+    messages, and from servers before version 0.5.
+    """
     @_builtins.property
     def tried(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The addresses tried, if no server was found."""
@@ -348,11 +353,14 @@ class ErrorDetail(_message.Message):
         leader: _builtins.str = ...,
         retry_after_ms: _builtins.int = ...,
         tried: _abc.Iterable[_builtins.str] | None = ...,
+        request_field: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_request_field", b"_request_field", "request_field", b"request_field"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["field", b"field", "kind", b"kind", "leader", b"leader", "message", b"message", "retry_after_ms", b"retry_after_ms", "tried", b"tried"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_request_field", b"_request_field", "field", b"field", "kind", b"kind", "leader", b"leader", "message", b"message", "request_field", b"request_field", "retry_after_ms", b"retry_after_ms", "tried", b"tried"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__request_field: _TypeAlias = _typing.Literal["request_field"]  # noqa: Y015
+    _WhichOneofArgType__request_field: _TypeAlias = _typing.Literal["_request_field", b"_request_field"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__request_field) -> _WhichOneofReturnType__request_field | None: ...
 
 Global___ErrorDetail: _TypeAlias = ErrorDetail  # noqa: Y015

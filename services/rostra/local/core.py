@@ -481,7 +481,9 @@ class LocalState:
     def _refuse_if_from_source(self, *keys: str) -> None:
         for key in keys if self._origins else ():
             for origin in filter(None, self._holders(key)):
-                raise BadRequest(f"{_named(key)} belongs to {origin.name}, and changes only with it; maintenance is possible", field="ID")
+                raise BadRequest(
+                    f"{_named(key)} belongs to {origin.name}, and changes only with it; maintenance is possible", field=_id_field(key)
+                )
 
     def _define_origin(self, definitions: Definitions, now: float, origin: Origin) -> None:
         assert not definitions.checks
@@ -517,10 +519,10 @@ class LocalState:
         seen = set()
         for key in keys:
             if catalog_key(key) in seen:
-                raise BadRequest(f"{_named(key)} is used twice", field="ID")
+                raise BadRequest(f"{_named(key)} is used twice", field=_id_field(key))
             seen.add(catalog_key(key))
             if catalog_key(key) in self._own_entries:
-                raise BadRequest(f"{_named(key)} belongs to the agent itself", field="ID")
+                raise BadRequest(f"{_named(key)} belongs to the agent itself", field=_id_field(key))
             for other in self._holders(key):
                 if other != origin:
                     raise Conflict(f"{_named(key)} belongs to {other.name if other else 'a configuration file or a request'}")
@@ -691,6 +693,10 @@ class LocalState:
 
 def _keys(service: Service, checks: Iterable[Check]) -> list[str]:
     return [node_service_key(service.id), *(node_check_key(check.check_id) for check in checks)]
+
+
+def _id_field(key: str) -> str:
+    return "CheckID" if key.partition(SEPARATOR)[0] == "check" else "ID"
 
 
 def _named(key: str) -> str:

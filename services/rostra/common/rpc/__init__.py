@@ -3,6 +3,7 @@
 ``handlers``            the methods of a role, with error conversion and metrics
 ``long_calls``          limits the bytes of long requests in calls that last
 ``request_lists``       counts the lists in a request before it is converted
+``request_fields``      finds the field of a request that an error is about
 ``fields``              reads the descriptor of a field in every version of protobuf
 ``rates``               the rate limits of the process; ``rated_methods`` puts them in front of the methods of a door
 ``wrapping``            parts for other rules in front of the methods of a door

@@ -10,6 +10,7 @@ from grpc import aio
 
 from rostra.common.rpc.caller import CLIENT, CLIENT_KEY, TOKEN, TOKEN_KEY
 from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES, Channel
+from rostra.common.rpc.status import MAX_OWN_TEXT_BYTES, OWN_USER_AGENT
 from rostra.common.rpc.targets import to_grpc
 from rostra.common.tracing.steps import STEP
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, parts
@@ -35,6 +36,7 @@ OPTIONS: Final = (
     # Each channel has its own connection, so that a failed one does not delay another channel.
     ("grpc.use_local_subchannel_pool", 1),
 )
+_OWN_OPTIONS: Final = (*OPTIONS, ("grpc.primary_user_agent", OWN_USER_AGENT), ("grpc.max_metadata_size", 2 * MAX_OWN_TEXT_BYTES))
 
 
 class Connector(Protocol):
@@ -51,8 +53,8 @@ def connect(target: str, credentials: grpc.ChannelCredentials | None = None, nam
     if not target.startswith("unix:") and ":" not in target:
         raise BadRequest(f"{target!r} is neither HOST:PORT nor unix:PATH", field="address")
     if credentials is None:
-        return TokenChannel(aio.insecure_channel(to_grpc(target), options=OPTIONS))
-    options = (*OPTIONS, ("grpc.ssl_target_name_override", name)) if name else OPTIONS
+        return TokenChannel(aio.insecure_channel(to_grpc(target), options=_OWN_OPTIONS))
+    options = (*_OWN_OPTIONS, ("grpc.ssl_target_name_override", name)) if name else _OWN_OPTIONS
     return TokenChannel(aio.secure_channel(target, credentials, options=options))
 
 

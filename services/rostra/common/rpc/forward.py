@@ -16,7 +16,7 @@ from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness, is_serving
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.status import with_standard_details
+from rostra.common.rpc.status import end_call
 from rostra.common.rpc.stream_tasks import write_all
 from rostra.v1 import (
     acl_pb2,
@@ -129,5 +129,4 @@ async def _answers(call: Any, requests: Any, context: Any) -> AsyncGenerator[byt
 
 async def _pass_on(error: aio.AioRpcError, context: Any) -> None:
     """Errors from a batch, from an older server or from the channel itself have no standard details yet."""
-    code, text = error.code(), error.details() or ""
-    await context.abort(code, text, with_standard_details(code, text, error.trailing_metadata() or ()))
+    await end_call(context, error.code(), error.details() or "", error.trailing_metadata() or ())

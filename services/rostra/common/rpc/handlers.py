@@ -19,8 +19,9 @@ from prometheus_client import Counter, Gauge, Histogram
 
 from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.long_calls import LONG_CALLS, USUAL_BYTES, can_block, is_blocking
+from rostra.common.rpc.request_fields import request_field
 from rostra.common.rpc.request_lists import count_lists, has_counted_lists
-from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, grpc_status, with_standard_details
+from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, end_call, grpc_status
 from rostra.common.rpc.time_slices import begin_request
 from rostra.common.tracing.steps import STEP, begin, kind_of
 from rostra.errors import BadRequest, PermissionDenied, RostraError
@@ -166,7 +167,7 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
             raise
         except Exception as error:  # the edge of the process: every error becomes a status
             failure = kind_of(error)
-            await abort(service, method, error, context)
+            await abort(service, method, error, context, request)
         finally:
             del request  # see ``abort``
             if step:
@@ -198,7 +199,7 @@ def _stream(service: str, method: str, behaviour: Any) -> Any:
             raise
         except Exception as error:  # as above
             failure = kind_of(error)
-            await abort(service, method, error, context)
+            await abort(service, method, error, context, request)
         finally:
             del request
             if step:
@@ -219,7 +220,7 @@ def count_refusal(service: str, method: str) -> None:
     _REFUSED.labels(service, method).inc()
 
 
-async def abort(service: str, method: str, error: Exception, context: Any) -> None:
+async def abort(service: str, method: str, error: Exception, context: Any, request: object = None) -> None:
     """Ends a call with the status of the error, and counts it. gRPC keeps the error in a reference cycle until the next garbage
     collection, so its frames must not keep the request."""
     trailing: tuple[tuple[str, bytes], ...] = ()
@@ -229,10 +230,14 @@ async def abort(service: str, method: str, error: Exception, context: Any) -> No
         count_refusal(service, method)
     if isinstance(error, RostraError):
         code, text = grpc_status(error), str(error)
-        trailing = with_standard_details(code, text, [(DETAIL_KEY, detail_from_error(error).SerializeToString())])
+        detail = detail_from_error(error)
+        if detail.field:
+            detail.request_field = request_field(f"{service}.{method}", request, detail.field)
+        trailing = ((DETAIL_KEY, detail.SerializeToString()),)
     else:
         code, text = grpc.StatusCode.INTERNAL, "internal error"
         log.error("rpc failed", extra={"service": service, "method": method}, exc_info=error)
     _FAILURES.labels(service, method, code.name).inc()
     traceback.clear_frames(error.__traceback__)
-    await context.abort(code, text, trailing)
+    del request
+    await end_call(context, code, text, trailing)

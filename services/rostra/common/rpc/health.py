@@ -11,7 +11,7 @@ from grpc import aio
 
 from rostra.common.rpc.handlers import Handlers
 from rostra.errors import NotFound
-from rostra.standard.health_pb2 import HealthCheckRequest, HealthCheckResponse
+from rostra.standard.health_pb2 import HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse
 
 SERVICE: Final = "grpc.health.v1.Health"
 POLL_S: Final = 0.25
@@ -30,11 +30,12 @@ async def is_serving(channel: aio.Channel, service: str = "", timeout_s: float |
 
 
 def health_handlers(readiness: Readiness) -> Handlers:
-    """The methods ``Check`` and ``Watch``."""
+    """The methods ``Check``, ``List`` and ``Watch``."""
     servicer, handlers = _Servicer(readiness), Handlers()
     codec = HealthCheckRequest.FromString, HealthCheckResponse.SerializeToString
     methods: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
         "Check": grpc.unary_unary_rpc_method_handler(servicer.check, *codec),
+        "List": grpc.unary_unary_rpc_method_handler(servicer.list, HealthListRequest.FromString, HealthListResponse.SerializeToString),
         "Watch": grpc.unary_stream_rpc_method_handler(servicer.watch, *codec),
     }
     handlers.add_registered_method_handlers(SERVICE, methods)
@@ -49,6 +50,11 @@ class _Servicer:
         if request.service and request.service not in self._readiness:
             raise NotFound(f"service {request.service} is not served here")
         return HealthCheckResponse(status=await self._status(request.service))
+
+    async def list(self, request: HealthListRequest, context: Any) -> HealthListResponse:
+        names = ("", *self._readiness)
+        statuses = await asyncio.gather(*map(self._status, names))
+        return HealthListResponse(statuses={name: HealthCheckResponse(status=status) for name, status in zip(names, statuses, strict=True)})
 
     async def watch(self, request: HealthCheckRequest, context: Any) -> AsyncIterator[HealthCheckResponse]:
         last = None

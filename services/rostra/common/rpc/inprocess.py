@@ -50,6 +50,7 @@ class _Context:
     """The context of a servicer: the part of ``grpc.aio.ServicerContext`` that works on both kinds of channel."""
 
     is_in_process = True
+    takes_long_errors = True
 
     def __init__(self, deadline: float | None, metadata: Metadata) -> None:
         self._deadline = deadline

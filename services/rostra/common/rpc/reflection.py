@@ -90,7 +90,8 @@ def _standard_pool() -> descriptor_pool.DescriptorPool:
     for package, ours in _STANDARD.items():
         file = FileDescriptorProto.FromString(ours.serialized_pb)
         file.name, file.package = file.name.replace("rostra/standard", package.replace(".", "/")), package
-        for field in (field for message in file.message_type for field in message.field if field.type_name):
+        messages = (each for outer in file.message_type for each in (outer, *outer.nested_type))
+        for field in (field for message in messages for field in message.field if field.type_name):
             field.type_name = field.type_name.replace(ours.package, package)
         for method in file.service[0].method:
             method.input_type = method.input_type.replace(ours.package, package)

@@ -23,8 +23,14 @@ from rostra.v1 import common_pb2
 
 DETAIL_KEY: Final = "rostra-error-bin"
 STANDARD_KEY: Final = "grpc-status-details-bin"
-MAX_STANDARD_BYTES: Final = 2048
-"""A longer standard trailer is left out. It repeats the text, and a client drops the whole status if the trailers exceed 8 KiB."""
+MAX_TEXT_BYTES: Final = 800
+"""A client drops the whole status if the trailers exceed 8 KiB. They have the text four times: percent-encoded, and three times in
+base64."""
+MAX_NAME_BYTES: Final = 128
+MAX_TRIED: Final = 16
+OWN_USER_AGENT: Final = "rostra-role"
+"""Marks the channels between rostra's processes. They take longer trailers, so that the HTTP API can show the whole text."""
+MAX_OWN_TEXT_BYTES: Final = 2 << 20
 
 CALL_FAILURES: Final = (aio.AioRpcError, aio.UsageError, asyncio.CancelledError)
 """What gRPC raises for a call."""
@@ -90,19 +96,28 @@ def detail_from_error(error: errors.RostraError) -> common_pb2.ErrorDetail:
     )
 
 
+async def end_call(context: Any, code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str, Any]]) -> None:
+    """Ends a call with a status that its client can receive, however long the text is."""
+    is_own = getattr(context, "takes_long_errors", False) or any(
+        key == "user-agent" and value.startswith(OWN_USER_AGENT) for key, value in context.invocation_metadata() or ()
+    )
+    text = _shortened(text, MAX_TEXT_BYTES)
+    await context.abort(code, text, with_standard_details(code, text, (_fitted(*each, is_own=is_own) for each in trailers)))
+
+
 def with_standard_details(code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str, Any]]) -> tuple[tuple[str, Any], ...]:
     """The trailers of a failed call, with ``google.rpc.BadRequest`` or ``RetryInfo`` if their ``ErrorDetail`` has a field or a delay."""
     found, detail, status = dict(trailers), common_pb2.ErrorDetail(), Status(code=code.value[0], message=text)
     with contextlib.suppress(DecodeError):
         detail.ParseFromString(found.get(DETAIL_KEY, b""))
-    if detail.field:
-        invalid = BadRequest(field_violations=[BadRequest.FieldViolation(field=detail.field, description=text)])
+    if field := detail.request_field if detail.HasField("request_field") else detail.field:
+        invalid = BadRequest(field_violations=[BadRequest.FieldViolation(field=field, description=text)])
         status.details.add(type_url="type.googleapis.com/google.rpc.BadRequest", value=invalid.SerializeToString())
     if detail.retry_after_ms:
         seconds, ms = divmod(detail.retry_after_ms, 1000)
         retry = RetryInfo(retry_delay=RetryInfo.Duration(seconds=seconds, nanos=ms * 1_000_000))
         status.details.add(type_url="type.googleapis.com/google.rpc.RetryInfo", value=retry.SerializeToString())
-    if status.details and status.ByteSize() <= MAX_STANDARD_BYTES:
+    if status.details:
         found[STANDARD_KEY] = status.SerializeToString()
     return tuple(found.items())
 
@@ -169,6 +184,30 @@ def readable(answer: T | None) -> T:
     if answer is None:
         raise errors.Unavailable("the answer cannot be read: the program at that address is not rostra, or is defective")
     return answer
+
+
+def _fitted(key: str, value: Any, *, is_own: bool) -> tuple[str, Any]:
+    """The trailer, with shorter texts if it is an ``ErrorDetail``."""
+    if key != DETAIL_KEY:
+        return key, value
+    try:
+        detail = common_pb2.ErrorDetail.FromString(value)
+    except DecodeError:
+        return key, value
+    detail.message = _shortened(detail.message, MAX_OWN_TEXT_BYTES if is_own else MAX_TEXT_BYTES)
+    detail.field = _shortened(detail.field, MAX_NAME_BYTES)  # it may have the key of a map
+    if not is_own:
+        detail.tried[:] = [_shortened(address, MAX_NAME_BYTES) for address in detail.tried[:MAX_TRIED]]
+    return key, detail.SerializeToString()
+
+
+def _shortened(text: str, max_bytes: int) -> str:
+    """Leaves out the middle of a longer text. That is usually a quoted value, and the reason follows it."""
+    data, gap = text.encode(), b"[...]"
+    if len(data) <= max_bytes:
+        return text
+    kept = (max_bytes - len(gap)) // 2
+    return (data[:kept] + gap + data[-kept:]).decode(errors="ignore")
 
 
 def _error_from_status(code: grpc.StatusCode, details: str) -> errors.RostraError:

@@ -311,7 +311,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     "grpc.health.v1.Health": {
         "Check": _everywhere(Anybody("load balancers have no token")),
         "Watch": _everywhere(Anybody("load balancers have no token")),
-        "List": Row(None, None, None),
+        "List": _everywhere(Anybody("it tells no more than Check")),
     },
     "grpc.reflection.v1.ServerReflection": {
         "ServerReflectionInfo": _everywhere(Anybody("the contracts are published")),

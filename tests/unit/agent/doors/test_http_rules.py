@@ -44,6 +44,7 @@ class RefusedError(Exception):
 class Context:
     def __init__(self, peer: str) -> None:
         self.peer = lambda: peer
+        self.invocation_metadata = tuple
 
     async def abort(self, code: grpc.StatusCode, details: str, trailing: object) -> None:
         raise RefusedError(f"{code.name}: {details}")

@@ -107,7 +107,6 @@ async def test_a_server_reaches_all_that_has_a_row_and_nothing_else(listener: Li
     async with world.door(listener) as channel:
         for path in world.handlers.methods:
             assert await outcome(channel, path) == ("echo" if path in offered(listener) else "UNIMPLEMENTED"), path
-        assert await outcome(channel, "/grpc.health.v1.Health/List") == "UNIMPLEMENTED"
 
 
 def test_a_door_without_judges_does_not_offer_what_it_would_have_to_judge() -> None:

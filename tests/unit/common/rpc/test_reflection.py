@@ -70,9 +70,9 @@ async def test_a_standard_service_is_described_as_grpc_declares_it(contract: Any
     pool = DescriptorPool()
     pool.Add(file)
     methods = pool.FindServiceByName(theirs.full_name).methods
-    assert {method.name for method in methods} == set(theirs.methods_by_name) - {"List"}
-    for ours in methods:
-        same = theirs.methods_by_name[ours.name]
+    assert {method.name for method in methods} == set(theirs.methods_by_name) | ({"List"} if contract is health_pb2 else set())
+    for same in theirs.methods:  # older versions of gRPC have no List
+        ours = pool.FindMethodByName(same.full_name)
         assert (shape(ours.input_type), shape(ours.output_type)) == (shape(same.input_type), shape(same.output_type))
 
 

@@ -31,9 +31,8 @@ def test_a_busy_server_says_when_to_try_again() -> None:
     assert (status.code, status.details[0].Unpack(detail), detail.retry_delay.ToMilliseconds()) == (8, True, 2500)
 
 
-@pytest.mark.parametrize("error", [errors.NotFound("none"), errors.BadRequest("x" * 3000, field="filter")])
-def test_without_details_or_with_a_long_text_there_is_only_our_trailer(error: errors.RostraError) -> None:
-    assert trailers(error).keys() == {DETAIL_KEY}
+def test_without_details_there_is_only_our_trailer() -> None:
+    assert trailers(errors.NotFound("none")).keys() == {DETAIL_KEY}
 
 
 def test_a_trailer_that_cannot_be_read_is_passed_on() -> None:

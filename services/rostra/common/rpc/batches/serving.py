@@ -18,7 +18,7 @@ from rostra.common.rpc.caller import CLIENT_KEY, TOKEN_KEY
 from rostra.common.rpc.deadlines import Deadlines
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.pipe import Pipe, PipeClosed
-from rostra.common.rpc.status import DETAIL_KEY
+from rostra.common.rpc.status import DETAIL_KEY, end_call
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.tracing.steps import STEP, Step
 from rostra.common.tracing.traces import bounded
@@ -90,7 +90,7 @@ class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
         finally:
             call.task.cancel()
         if call.status is not None:
-            await context.abort(call.status.code, call.status.text, call.status.trailing)
+            await end_call(context, call.status.code, call.status.text, call.status.trailing)
 
     async def take_turn(self, calls: int) -> None:
         """Waits until these calls may start. However many streams there are, a turn of the event loop starts only about one full batch."""
@@ -169,6 +169,7 @@ class _Call:
     """One call, and the context that its method gets. Only the peer is that of the stream."""
 
     __slots__ = ("_deadline", "_is_urgent", "_metadata", "_result", "_stream", "rest", "status", "task")
+    takes_long_errors = True
 
     def __init__(self, stream: _Stream, asked: batch_pb2.CarriedCall) -> None:
         loop, door, path = asyncio.get_running_loop(), stream.door, asked.method
