@@ -110,7 +110,19 @@ def test_only_the_answer_to_this_tabs_login_counts(visitor: Visitor, agent: Depl
     error = f"{state}&{urlencode({'error': 'access_denied', 'error_description': '<b>not today</b>'})}"
     assert refused(error) == "The provider refused the login: access_denied: <b>not today</b>"
     assert "or it is over" in refused(error)
-    assert (exchanges, secret_of(visitor)) == ([], None)
+    assert (len(exchanges), secret_of(visitor)) == (1, None)  # only the error, for the log
+
+
+def test_an_answer_of_another_provider_is_refused(visitor: Visitor, provider: Provider) -> None:
+    page = visitor.page
+    for issuer, problem in (("&iss=other", 'Iss is "other"'), ("", "Iss is empty")):
+        visitor.open("")
+        with page.expect_request(f"{provider.url}/auth?*") as asked:
+            visitor.click(BUTTON)
+        expect(page.locator("input[name=login]")).to_be_visible()
+        page.goto(provider.log_in(asked.value.url, "ada").partition("&iss=")[0] + issuer)
+        expect(page.get_by_role("alert")).to_contain_text(problem)
+    assert secret_of(visitor) is None
 
 
 def test_refusals_of_the_server_are_shown(visitor: Visitor, agent: Deployment, provider: Provider) -> None:

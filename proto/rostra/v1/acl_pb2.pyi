@@ -360,6 +360,7 @@ class AclToken(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     INVITATION_FIELD_NUMBER: _builtins.int
     MEMBERSHIP_FIELD_NUMBER: _builtins.int
+    ACCOUNT_FIELD_NUMBER: _builtins.int
     accessor_id: _builtins.str
     """UUID that names the token and grants nothing. A new token may bring its own."""
     secret_id: _builtins.str
@@ -384,6 +385,8 @@ class AclToken(_message.Message):
     """The primary datacenter, if the record is a copy from there. Set by the server."""
     name: _builtins.str
     """Free text; it need not be unique. Servers before version 0.3 drop it."""
+    account: _builtins.str
+    """The person who has signed on, as ISSUER#SUB; empty: none, or a server had version 0.4. Set by the server."""
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
         """Its policies."""
@@ -433,10 +436,11 @@ class AclToken(_message.Message):
         name: _builtins.str = ...,
         invitation: Global___AclInvitation | None = ...,
         membership: Global___AclMembership | None = ...,
+        account: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["invitation", b"invitation", "membership", b"membership"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "auth_method", b"auth_method", "create_index", b"create_index", "create_time_ns", b"create_time_ns", "description", b"description", "expiration_time_ns", b"expiration_time_ns", "invitation", b"invitation", "local", b"local", "membership", b"membership", "modify_index", b"modify_index", "name", b"name", "node_identities", b"node_identities", "origin", b"origin", "policies", b"policies", "roles", b"roles", "secret_id", b"secret_id", "service_identities", b"service_identities", "templated_policies", b"templated_policies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "account", b"account", "auth_method", b"auth_method", "create_index", b"create_index", "create_time_ns", b"create_time_ns", "description", b"description", "expiration_time_ns", b"expiration_time_ns", "invitation", b"invitation", "local", b"local", "membership", b"membership", "modify_index", b"modify_index", "name", b"name", "node_identities", b"node_identities", "origin", b"origin", "policies", b"policies", "roles", b"roles", "secret_id", b"secret_id", "service_identities", b"service_identities", "templated_policies", b"templated_policies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1849,6 +1853,8 @@ class FinishOidcLoginRequest(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     CODE_FIELD_NUMBER: _builtins.int
     CLIENT_NONCE_FIELD_NUMBER: _builtins.int
+    ISS_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
     auth_method: _builtins.str
     """Name of the auth method."""
     state: _builtins.str
@@ -1857,6 +1863,12 @@ class FinishOidcLoginRequest(_message.Message):
     """Its parameter "code". It works once."""
     client_nonce: _builtins.str
     """The same as in BeginOidcLoginRequest."""
+    iss: _builtins.str
+    """The parameter "iss" (RFC 9207); empty: the address has none. Always set it: if it is not set, the server cannot tell whether the code
+    is of another provider.
+    """
+    error: _builtins.str
+    """The parameter "error". If it is not empty, the server logs it and refuses the login."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
@@ -1869,12 +1881,16 @@ class FinishOidcLoginRequest(_message.Message):
         state: _builtins.str = ...,
         code: _builtins.str = ...,
         client_nonce: _builtins.str = ...,
+        iss: _builtins.str | None = ...,
+        error: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_iss", b"_iss", "header", b"header", "iss", b"iss"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_method", b"auth_method", "client_nonce", b"client_nonce", "code", b"code", "header", b"header", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_iss", b"_iss", "auth_method", b"auth_method", "client_nonce", b"client_nonce", "code", b"code", "error", b"error", "header", b"header", "iss", b"iss", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__iss: _TypeAlias = _typing.Literal["iss"]  # noqa: Y015
+    _WhichOneofArgType__iss: _TypeAlias = _typing.Literal["_iss", b"_iss"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__iss) -> _WhichOneofReturnType__iss | None: ...
 
 Global___FinishOidcLoginRequest: _TypeAlias = FinishOidcLoginRequest  # noqa: Y015
 

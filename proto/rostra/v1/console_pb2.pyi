@@ -621,6 +621,7 @@ class ChangeAuthor(_message.Message):
     DESCRIPTION_FIELD_NUMBER: _builtins.int
     REMOVED_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
+    ACCOUNT_FIELD_NUMBER: _builtins.int
     kind: _common_pb2.AuthorKind.ValueType
     """The kind of cause."""
     accessor: _builtins.str
@@ -631,6 +632,8 @@ class ChangeAuthor(_message.Message):
     """Whether that token no longer exists."""
     name: _builtins.str
     """The name that the token had at the change, such as that of the person who logged in. Empty: none."""
+    account: _builtins.str
+    """The person who had signed on with that token, as ISSUER#SUB. Empty: none."""
     def __init__(
         self,
         *,
@@ -639,10 +642,11 @@ class ChangeAuthor(_message.Message):
         description: _builtins.str = ...,
         removed: _builtins.bool = ...,
         name: _builtins.str = ...,
+        account: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor", b"accessor", "description", b"description", "kind", b"kind", "name", b"name", "removed", b"removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor", b"accessor", "account", b"account", "description", b"description", "kind", b"kind", "name", b"name", "removed", b"removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

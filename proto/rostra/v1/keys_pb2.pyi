@@ -1036,6 +1036,7 @@ class KeyVersion(_message.Message):
     ACCESSOR_ID_FIELD_NUMBER: _builtins.int
     AUTHOR_NAME_FIELD_NUMBER: _builtins.int
     RESTORED_FIELD_NUMBER: _builtins.int
+    AUTHOR_ACCOUNT_FIELD_NUMBER: _builtins.int
     key: _builtins.bytes
     """The key."""
     index: _builtins.int
@@ -1058,6 +1059,8 @@ class KeyVersion(_message.Message):
     """The name that this token had at the change; empty: none."""
     restored: _builtins.bool
     """Whether the version came from a backup. Its index is then one of the log that was saved."""
+    author_account: _builtins.str
+    """The person who had signed on with this token, as ISSUER#SUB; empty: none."""
     def __init__(
         self,
         *,
@@ -1072,10 +1075,11 @@ class KeyVersion(_message.Message):
         accessor_id: _builtins.str = ...,
         author_name: _builtins.str = ...,
         restored: _builtins.bool = ...,
+        author_account: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "author_kind", b"author_kind", "author_name", b"author_name", "deleted", b"deleted", "flags", b"flags", "index", b"index", "key", b"key", "restored", b"restored", "size", b"size", "time_ns", b"time_ns", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "author_account", b"author_account", "author_kind", b"author_kind", "author_name", b"author_name", "deleted", b"deleted", "flags", b"flags", "index", b"index", "key", b"key", "restored", b"restored", "size", b"size", "time_ns", b"time_ns", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

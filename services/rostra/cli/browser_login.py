@@ -12,10 +12,10 @@ import threading
 import webbrowser
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 from urllib.parse import parse_qsl
 
-from rostra.cli.http_api import Api
+from rostra.cli.http_api import Answer, Api, Refused
 from rostra.cli.output import complain, reason_of
 from rostra.errors import BadRequest, PermissionDenied, Timeout
 
@@ -26,8 +26,8 @@ RECEIVED: Final = "rostra has received the answer. Close this page, and return t
 FOREIGN: Final = "This address is not the answer to this login."
 
 
-def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> dict[str, Any]:
-    """Sends the person to the provider, and waits for its answer. Returns the body for ``/v1/acl/oidc/callback``. Call it once in a
+def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> Answer:
+    """Sends the person to the provider, and waits for its answer. Returns that of ``/v1/acl/oidc/callback``. Call it once in a
     process, because its threads end only with the process."""
     host, _, port = address.rpartition(":")
     if not (host and port.isdecimal() and 0 < int(port) < 65536):
@@ -49,9 +49,27 @@ def ask_person(api: Api, method: str, address: str, meta: Mapping[str, str]) -> 
         answer = inbox.answers.get(timeout=WAIT_S)
     except queue.Empty:
         raise Timeout(f"Error logging in: no answer of the provider within {WAIT_S // 60} minutes") from None
-    if "error" in answer:
-        raise PermissionDenied(f"Error logging in: the provider answered {answer['error']} {answer.get('error_description', '')}".rstrip())
-    return {"AuthMethod": method, "State": answer["state"], "Code": answer["code"], "ClientNonce": nonce}
+    return _call_back(api, {"AuthMethod": method, "State": answer["state"], "Code": answer.get("code", ""), "ClientNonce": nonce}, answer)
+
+
+def _call_back(api: Api, body: Mapping[str, str], answer: Mapping[str, str]) -> Answer:
+    """Passes on an error of the provider too, so that the server checks its issuer and logs it."""
+
+    def send(**more: str) -> Answer:
+        return api.ask("POST", "/v1/acl/oidc/callback", "logging in", body=json.dumps({**body, **more}).encode())
+
+    error = answer.get("error", "")
+    try:
+        return send(Iss=answer.get("iss", ""), Error=error)
+    except Refused as refusal:
+        if error and not refusal.reason.startswith("Iss "):
+            raise PermissionDenied(
+                f"Error logging in: the provider answered {error} {answer.get('error_description', '')}".rstrip()
+            ) from None
+        if refusal.code != 400 or 'unknown field "Iss"' not in refusal.reason:
+            raise
+    complain("Warning: the agent has version 0.4, which does not check that the answer is of the right provider.")
+    return send()
 
 
 class _Inbox:

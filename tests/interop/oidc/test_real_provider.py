@@ -1,4 +1,4 @@
-"""People log in with a real provider, at two servers that were upgraded from the last release, whose client agent was not."""
+"""People log in with real providers, at two servers that were upgraded from version 0.3 through 0.4, whose client agent was not."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
@@ -18,16 +18,17 @@ import httpx
 import pytest
 
 from tests.support.consul import running_consul
-from tests.support.oidc_provider import CLIENT_SECRET, Provider, fill_in, running_provider
+from tests.support.oidc_provider import CLIENT_SECRET, USERS, Provider, fill_in, running_provider
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 from ...browser.chromium import chromium, find_browser
 from ...process.access.guarded import ROOT, SETTINGS, Guarded, ask, wait_for_agents
-from ...process.deploy.previous import NoHistory, prepared_version, third_version
+from ...process.deploy.previous import NoHistory, last_version, prepared_version, third_version
 from ...process.deploy.test_way_back import replace
 from ...process.harness.http import index_of
-from ...process.harness.program import prepared_rostra, this_rostra
+from ...process.harness.program import Program, prepared_rostra, this_rostra
+from .glewlwyd import Glewlwyd, running_glewlwyd
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -39,12 +40,15 @@ AUDIT = 'audit { enabled = true sink "all" { type = "file" format = "json" path 
 
 @dataclass
 class Company:
-    """``before_upgrade`` has the answer of each server to the new auth method, while one of them had the last release."""
+    """``before_upgrade`` has the answer of each server to the new auth method, while one of them had version 0.3. ``beside_0_4`` has
+    a token from each server, and ``said_at_0_4`` the output of ``rostra login`` at the older one, while that had version 0.4."""
 
     fleet: Guarded
     provider: Provider
     port: int
     before_upgrade: list[httpx.Response]
+    beside_0_4: list[dict[str, Any]] = field(default_factory=list)
+    said_at_0_4: str = ""
 
     def set_method(self, name: str, **config: Any) -> None:
         api = self.fleet.servers[0].api
@@ -59,7 +63,7 @@ class Company:
     def begin(self, user: str = "ada", method: str = "company") -> dict[str, str]:
         """The body of the second request."""
         query = dict(parse_qsl(urlsplit(self.provider.log_in(self.auth_url(method).json()["AuthURL"], user)).query))
-        return {"AuthMethod": method, "State": query["state"], "Code": query["code"], "ClientNonce": "mine"}
+        return {"AuthMethod": method, "State": query["state"], "Code": query["code"], "Iss": query["iss"], "ClientNonce": "mine"}
 
     def finish(self, body: dict[str, str]) -> httpx.Response:
         """At the other server."""
@@ -89,11 +93,28 @@ def company(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Company]:
             wait_for_agents(fleet)
             method = {"Name": "company", "Type": "oidc", "Config": provider.config()}
             found = Company(fleet, provider, port, [server.api.put("/v1/acl/auth-method", method) for server in fleet.servers])
-            replace(prepared_rostra(), second)
+            replace(prepared_version(last_version()), second)
             eventually(lambda: first.api.put("/v1/acl/auth-method", method).raise_for_status(), 60, "all servers know the type")
             first.api.put("/v1/acl/policy", {"Name": "ops", "Rules": 'key_prefix "" { policy = "write" }'}).raise_for_status()
             found.set_method("company")
+            for number in (0, 1):
+                folder = tmp_path_factory.mktemp("login")
+                found.said_at_0_4 = log_in_by_command(found, folder, at=number)
+                found.beside_0_4.append(ask(first, (folder / "token").read_text(), "/v1/acl/token/self").json())
+            replace(prepared_rostra(), second)
+            eventually(lambda: "Account" in found.finish(found.begin()).json(), 60, "all servers know accounts")
             yield found
+
+
+@pytest.fixture(scope="module")
+def other(company: Company) -> Iterator[Company]:
+    """The same cluster with Glewlwyd, at the same redirect URI. ``eve`` has entered the address of ``ada``."""
+    groups = [*(f"CN=group {number},OU=Groups,DC=example,DC=org" for number in range(1000)), "ops"]
+    users = {"ada": USERS["ada"], "eve": {**USERS["ada"], "email_verified": False}, "bob": {**USERS["bob"], "groups": groups}}
+    with running_glewlwyd(company.provider.redirect_uris, users) as provider:
+        found = Company(company.fleet, provider, company.port, [])
+        found.set_method("other")
+        yield found
 
 
 def test_the_type_is_refused_while_a_server_has_version_0_3(company: Company) -> None:
@@ -105,7 +126,7 @@ def test_the_type_is_refused_while_a_server_has_version_0_3(company: Company) ->
 def test_a_person_logs_in_at_two_servers_and_is_named_also_after_the_logout(company: Company) -> None:
     first, second = company.fleet.servers
     (old_client,) = company.fleet.clients
-    assert ask(first, "", "/v1/acl/oidc/methods").json() == [{"Name": "company", "DisplayName": ""}]
+    assert ask(first, "", "/v1/acl/oidc/methods").json()[0] == {"Name": "company", "DisplayName": ""}
     before = index_of(first.api.get("/v1/acl/tokens"))
     body = company.begin()
     assert index_of(first.api.get("/v1/acl/tokens")) == before
@@ -179,9 +200,9 @@ def test_the_commands_of_the_guide_give_the_role(company: Company, tmp_path: Pat
 
 
 @contextmanager
-def logging_in(company: Company, folder: Path) -> Iterator[tuple[subprocess.Popen[str], str]]:
+def logging_in(company: Company, folder: Path, at: int = 0, program: Program | None = None) -> Iterator[tuple[subprocess.Popen[str], str]]:
     """``rostra login``, and the address that it shows."""
-    program, server = this_rostra(), company.fleet.servers[0]
+    program, server = program or this_rostra(), company.fleet.servers[at]
     flags = [f"-http-addr={server.http_address}", f"-oidc-callback-listen-addr={HOST}:{company.port}", f"-token-sink-file={folder}/token"]
     command, pipe = [*program.command, "login", "-method=company", "-type=oidc", *flags], subprocess.PIPE
     with subprocess.Popen(command, env=program.environment_in(folder), stdin=pipe, stderr=pipe, text=True) as process:
@@ -190,6 +211,13 @@ def logging_in(company: Company, folder: Path) -> Iterator[tuple[subprocess.Pope
             yield process, next(line.strip() for line in process.stderr if re.match(r"\s+http", line))
         finally:
             process.kill()
+
+
+def log_in_by_command(company: Company, folder: Path, at: int = 0, program: Program | None = None) -> str:
+    with logging_in(company, folder, at, program) as (process, url):
+        _, said = process.communicate(f"{company.provider.log_in(url, 'ada')}\n", 60)
+    assert process.returncode == 0, said
+    return said
 
 
 def name_in(company: Company, folder: Path) -> str:
@@ -226,6 +254,54 @@ def test_the_command_shows_a_refusal_of_the_provider_and_writes_no_file(company:
         state = dict(parse_qsl(urlsplit(url).query))["state"]
         _, said = process.communicate(f"{company.provider.redirect_uris[0]}?error=access_denied&state={state}\n", 60)
     assert (process.returncode, "the provider answered access_denied" in said, list(tmp_path.glob("*token*"))) == (1, True, [])
+    eventually(lambda: "answered access_denied to the authorization request" in company.fleet.output, 20, "the log has the error")
+
+
+def test_servers_and_commands_of_version_0_4_work_with_new_ones(company: Company, tmp_path: Path) -> None:
+    assert [(token["Name"], "Account" in token) for token in company.beside_0_4] == [(ADA, False)] * 2
+    assert re.search(f"the agent has version 0.4.*\nLogged in as {ADA} until ", company.said_at_0_4)
+    log_in_by_command(company, tmp_path, program=prepared_version(last_version()))
+    assert name_in(company, tmp_path) == ADA
+
+
+def test_the_command_refuses_the_code_of_another_provider(company: Company, other: Company, tmp_path: Path) -> None:
+    foreign = other.begin(method="other")
+    with logging_in(company, tmp_path) as (process, url):
+        state = dict(parse_qsl(urlsplit(url).query))["state"]
+        _, said = process.communicate(f"?code={foreign['Code']}&iss={foreign['Iss']}&state={state}\n", 60)
+    assert (process.returncode, f'Iss is "{other.provider.url}"' in said) == (1, True)
+    assert "Iss is empty" in company.refusal({**company.begin(), "Iss": ""})
+
+
+@pytest.mark.parametrize("way", ["client_secret_basic", "client_secret_post"])
+def test_glewlwyd_gets_the_secret_in_the_way_of_its_client_and_its_errors_are_logged(other: Company, way: str) -> None:
+    assert isinstance(other.provider, Glewlwyd)
+    other.provider.add_client(way, "onlyletters", [way])
+    other.set_method(way.replace("client", "other"), OIDCClientID=way, OIDCClientSecret="onlyletters")
+    body = other.begin("bob", way.replace("client", "other"))
+    assert other.finish(body).raise_for_status().json()["Name"] == "bob@example.org"
+    assert other.refusal(body).endswith(f"token request: 403 Forbidden: invalid_code ({way})")  # the way is remembered
+
+    other.set_method(body["AuthMethod"], OIDCClientID=way, OIDCClientSecret="wrong")
+    said = other.refusal(other.begin("ada", body["AuthMethod"]), 500)
+    assert re.search(f"the token request to the provider {other.provider.url} failed: .*403 Forbidden: unauthorized_client", said)
+    eventually(lambda: said in other.fleet.output, 20, "the log has the error")
+
+
+def test_the_account_of_an_author_outlives_the_token_and_a_restore(other: Company, tmp_path: Path) -> None:
+    server = other.fleet.servers[0]
+    server.api.put("/v1/operator/kv-history/kept/").raise_for_status()
+    ada, eve = (other.finish(other.begin(user, "other")).raise_for_status().json() for user in ("ada", "eve"))
+    assert (ada["Name"], eve["Account"]) == (ADA, f"{other.provider.url}#{eve['Name']}")
+    for number, token in enumerate((ada, eve)):
+        ask(server, token["SecretID"], "/v1/kv/kept/key", number, method="PUT").raise_for_status()
+        ask(server, token["SecretID"], "/v1/acl/logout", method="POST").raise_for_status()
+    for place in (lambda: server.api.get("/v1/console/changes").text, other.audit, lambda: other.fleet.output):
+        eventually(lambda read=place: eve["Account"] in read(), 20, "the account is recorded")
+    for verb in ("save", "restore"):
+        server.cli("snapshot", verb, str(tmp_path / "backup"))
+    authors = [each["Author"] for each in server.api.get("/v1/kv-history/kept/key").json()["Versions"]]
+    assert [(each["Name"], each["Account"]) for each in authors] == [(each["Name"], each["Account"]) for each in (eve, ada)]
 
 
 @pytest.mark.interop("consul")

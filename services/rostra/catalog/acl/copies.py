@@ -20,12 +20,17 @@ BUILT_IN: Final = frozenset({MANAGEMENT_POLICY, ANONYMOUS_TOKEN})
 """The read-only policy has the same ID as the anonymous token."""
 
 
+def for_level_4(record: Copied) -> Copied:
+    """The record as servers of version 0.4 can store it."""
+    return replace(record, account="") if isinstance(record, Token) else record
+
+
 def for_level_2(record: Copied) -> Copied:
     """The record as servers of version 0.2 can store it, with the same rights. A copy that they refuse would hold up all later changes,
     also the removal of a token."""
     if isinstance(record, Policy):
         return replace(record, name=record.name.replace("/", "_"))
-    return replace(record, name="") if isinstance(record, Token) else record
+    return replace(record, name="", account="") if isinstance(record, Token) else record
 
 
 def to_write(tables: AccessTables, received: Iterable[Copied], primary: str) -> Iterator[SetAccess]:

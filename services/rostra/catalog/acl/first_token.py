@@ -36,7 +36,7 @@ def next_first_token(store: Store, first: FirstTokens, accessor_id: str, now_ns:
         if secret and store.access.tokens.find(digest(secret)) is None:
             token = Token(accessor_id, secret, f"invitation for {kind}", is_local=True, create_time_ns=now_ns)
             return SetAccess(replace(token, invitation=Invitation(for_servers=kind == "servers")), create=True)
-    return BeginAccess(Token(accessor_id, first.management, "First management token"))
+    return BeginAccess(Token(accessor_id, first.management, "First management token", name="admin.env"))
 
 
 def check_closed(store: Store, reset_index: int) -> None:

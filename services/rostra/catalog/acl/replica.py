@@ -12,8 +12,8 @@ import contextlib
 import logging
 import random
 import time
-from collections.abc import AsyncGenerator, Callable, Iterable
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
+from contextlib import aclosing, suppress
 from functools import cached_property
 from typing import Any, Final
 
@@ -21,7 +21,7 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
-from rostra.catalog.acl.copies import COPIED, for_level_2, missing, to_remove, to_write
+from rostra.catalog.acl.copies import COPIED, Copied, for_level_2, for_level_4, missing, to_remove, to_write
 from rostra.catalog.acl.copy_age import CopyAge
 from rostra.catalog.serving.access_control import ReplicaSettings
 from rostra.catalog.serving.parts import CatalogParts
@@ -143,6 +143,14 @@ class AccessReplica:
         self._back_off.reset()
         self._judge()
 
+    async def _store(self, records: Sequence[Copied], term: int) -> None:
+        """Leaves out the fields that an older server here does not know. The next leader copies them."""
+        access, primary = self._driver.state.store.access, self._settings.primary
+        for form in (records, map(for_level_4, records)):
+            with suppress(Unsupported):
+                return await self._write(to_write(access, form, primary), term)
+        return await self._write(to_write(access, map(for_level_2, records), primary), term)
+
     async def _copy(self, term: int) -> None:
         """Copies until this server no longer leads in this term, or a backup is restored here. Raises the error that prevents it."""
         await self._reads.wait_until_fresh(Consistency.DEFAULT)
@@ -154,10 +162,7 @@ class AccessReplica:
         async with aclosing(self._datacenters.forward_stream(_watch, settings.primary, request)) as answers:
             while self._leadership.current.is_leader and self._leadership.current.term == term and self._driver.state.store is store:
                 changes = await self._next(answers)
-                try:
-                    await self._write(to_write(store.access, changes.records, settings.primary), term)
-                except Unsupported:  # a server here is older; the next leader copies the names
-                    await self._write(to_write(store.access, map(for_level_2, changes.records), settings.primary), term)
+                await self._store(changes.records, term)
                 removed += changes.removed
                 if keys is not None:
                     for record in changes.records:

@@ -6,6 +6,7 @@ Bootstrap, logins and ``ResolveAclToken`` need no right, all else acl:read or ac
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 import uuid
 from collections.abc import Callable, Mapping, Sequence
@@ -17,6 +18,7 @@ from grpc import aio
 from msgspec.structs import asdict, replace
 
 from rostra.catalog.acl import read_only
+from rostra.catalog.acl.copies import for_level_4
 from rostra.catalog.acl.first_token import REPEAT_NS, check_secret, made_token
 from rostra.catalog.acl.leader import AccessLeader
 from rostra.catalog.acl.lists import Filters, list_page
@@ -49,6 +51,7 @@ from rostra.common.model.access import (
     BeginAccess,
     Expansion,
     Invitation,
+    OidcCallback,
     Policy,
     RemoveAccess,
     SetAccess,
@@ -75,8 +78,10 @@ from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
-from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
+from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Unsupported
 from rostra.v1 import acl_pb2, acl_pb2_grpc, common_pb2
+
+log = logging.getLogger("rostra.catalog")
 
 BOOTSTRAP_DESCRIPTION: Final = "Bootstrap Token (Global Management)"
 NOT_FOUND: Final = "ACL not found"
@@ -301,9 +306,13 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def FinishOidcLogin(self, request: acl_pb2.FinishOidcLoginRequest, context: Any) -> acl_pb2.FinishOidcLoginResponse:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
-        credentials = (request.auth_method, request.state, request.code, request.client_nonce)
-        method, links, meta = await self._logins.finish(*credentials, _address_of(context))
-        return acl_pb2.FinishOidcLoginResponse(token=await self._log_in(method, links, meta, request.header, *credentials))
+        iss = request.iss if request.HasField("iss") else None
+        callback = OidcCallback(request.state, request.code, request.client_nonce, iss, request.error)
+        method, links, meta = await self._logins.finish(request.auth_method, callback, _address_of(context))
+        token = await self._log_in(method, links, meta, request.header, method.name, request.state, request.code, request.client_nonce)
+        whose = {"method": method.name, "person": links.name, "account": links.account}
+        log.info("login accepted", extra={**whose, "accessor": token.accessor_id})
+        return acl_pb2.FinishOidcLoginResponse(token=token)
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     @in_primary(acl_pb2_grpc.AclServiceStub)
@@ -411,7 +420,13 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
 
     async def _propose(self, command: AccessCommand, header: common_pb2.RequestHeader) -> int:
         with self._audit.record(command, header.request_id) as recording:
-            index = await self._commands.write(command, request_id=header.request_id, timeout_s=timeout_s(header))
+            try:
+                index = await self._commands.write(command, request_id=header.request_id, timeout_s=timeout_s(header))
+            except Unsupported:  # people must be able to log in during an upgrade
+                if not (isinstance(command, SetAccess) and isinstance(command.record, Token) and command.record.account):
+                    raise
+                older = SetAccess(for_level_4(command.record), command.create)
+                index = await self._commands.write(older, request_id=header.request_id, timeout_s=timeout_s(header))
             recording.outcome = CommandOutcome(index)
         return index
 

@@ -133,6 +133,7 @@ class AccessWriter:
             create_time_ns=self._time_ns,
             expiration_time_ns=self._expiration_ns(token.expiration_time_ns, ttl_ns),
             membership=None,
+            account="",
         )
 
     def _changed_token(self, token: Token, ttl_ns: int) -> Token:
@@ -141,7 +142,7 @@ class AccessWriter:
             raise NotFound(f'Cannot find token "{HIDDEN}": this is the SecretID of a token, not its AccessorID')
         if ttl_ns:
             raise BadRequest(f"Cannot change expiration time of {token.accessor_id}", field="ExpirationTTL")
-        return replace(token, accessor_id=token.accessor_id.lower(), membership=None)  # the state machine keeps the stored one
+        return replace(token, accessor_id=token.accessor_id.lower(), membership=None, account="")  # the state machine keeps the stored ones
 
     def _expiration_ns(self, expiration_ns: int, ttl_ns: int) -> int:
         """When a new token expires; 0: never."""

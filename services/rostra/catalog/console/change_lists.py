@@ -196,6 +196,7 @@ class ChangeList:
         by = console_pb2.ChangeAuthor(kind=common_pb2.AuthorKind.ValueType(author.kind), accessor=author.accessor_id, name=author.name)
         if author.accessor_id:
             token = self._token_of(author.accessor_id)
+            by.account = author.account
             by.removed, by.description = token is None, "" if token is None else token.description[:MAX_DESCRIPTION]
         return by
 

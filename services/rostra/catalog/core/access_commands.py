@@ -275,6 +275,7 @@ def _changed_token(token: Token, old: Token | None) -> Token:
         expiration_time_ns=old.expiration_time_ns,
         auth_method=old.auth_method,
         membership=old.membership,
+        account=old.account,
     )
 
 

@@ -171,10 +171,10 @@ class CatalogState:
             self.staging = None
 
     def _stamp(self, author: Author) -> Stamp:
-        """The name is stored, because the token may be gone when somebody asks."""
+        """Name and account are stored, because the token may be gone when somebody asks."""
         token = self.store.access.tokens.get(fold(author.accessor_id))
-        name = "" if token is None else token.name[:MAX_AUTHOR_NAME]
-        return Stamp(self.applied_index, self.date_ns, author.kind.value, author.accessor_id, name)
+        name, account = ("", "") if token is None else (token.name[:MAX_AUTHOR_NAME], token.account)
+        return Stamp(self.applied_index, self.date_ns, author.kind.value, author.accessor_id, name, account)
 
     def _new_topics(self) -> TopicIndexes:
         store = self.store  # not ``self``: a replaced state in a cycle would wait for the garbage collector, which frees it in one step

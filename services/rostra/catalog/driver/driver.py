@@ -244,8 +244,8 @@ class CatalogDriver:
             return
         request_id, command, author = read
         store = self.state.store
-        if author.accessor_id and (token := store.access.tokens.get(author.accessor_id)) is not None and token.name:
-            author = named(author, token.name)  # now, because the token of a person is gone after some hours
+        if author.accessor_id and (token := store.access.tokens.get(author.accessor_id)) is not None and (token.name or token.account):
+            author = named(author, token.name, token.account)  # now, because the token of a person is gone after some hours
         if isinstance(command, BadRequest):
             applied = self.state.refuse(entry.index, entry.term, entry.time_ns, command, request_id)
         else:

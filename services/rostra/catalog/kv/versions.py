@@ -62,7 +62,7 @@ def fill_page(
             if sent and key == first and number >= number_at(sent):
                 continue
             value = b"" if record is None or request.without_values else record.value
-            size += len(key) + len(value)
+            size += len(key) + len(value) + len(made.author_account)
             if len(answer.versions) >= min(request.limit or MAX_VERSIONS, MAX_VERSIONS) or (answer.versions and size > MAX_ANSWER_BYTES):
                 return
             is_restored = bool(changes) and (number or number_at(changes[0].key)) <= prefix.base

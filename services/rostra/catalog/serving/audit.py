@@ -56,6 +56,7 @@ class Change(Struct, frozen=True, omit_defaults=True):
     name: str = ""
     id: str = ""
     node: str = ""
+    account: str = ""
 
 
 class Writer(Struct, frozen=True, omit_defaults=True):
@@ -183,7 +184,9 @@ def _access(command: SetAccess | RemoveAccess | BeginAccess | ExpireTokens) -> C
             verb, kind = "create" if create else "set", _kind(kind_of(record).name)
             match record:
                 case Token():
-                    return Change(verb, kind if record.invitation is None else "invitation", record.name, record.accessor_id)
+                    return Change(
+                        verb, kind if record.invitation is None else "invitation", record.name, record.accessor_id, account=record.account
+                    )
                 case AuthMethod():
                     return Change(verb, kind, record.name)
                 case BindingRule():

@@ -194,6 +194,7 @@ def _print_settings(recipe: Recipe, path: str) -> None:
 
 def _wish(name: str, policies: Sequence[str], options: Namespace) -> Object:
     return {
+        "Name": name,
         "Description": f"Granted to {name}",
         "Policies": [{"Name": each} for each in policies],
         "Roles": [{"Name": each} for each in options.role],

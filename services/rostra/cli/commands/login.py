@@ -11,7 +11,7 @@ from rostra.cli.access_commands import required
 from rostra.cli.files import replacing
 from rostra.cli.flags import Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api
-from rostra.cli.output import reason_of
+from rostra.cli.output import complain, reason_of
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest
 
@@ -51,13 +51,17 @@ def run(arguments: Sequence[str]) -> None:
     api = Api(options, {**os.environ, "CONSUL_HTTP_TOKEN": "", "CONSUL_HTTP_TOKEN_FILE": ""})
     with replacing(options.token_sink_file) as sink:  # first, so that no token is created that cannot be written down
         if credentials:
-            path, body = "/v1/acl/login", {"AuthMethod": options.method, "BearerToken": credentials, "Meta": dict(options.meta)}
+            body = {"AuthMethod": options.method, "BearerToken": credentials, "Meta": dict(options.meta)}
+            answer = api.ask("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
         else:
             from rostra.cli.browser_login import ask_person
 
-            path, body = "/v1/acl/oidc/callback", ask_person(api, options.method, options.oidc_callback_listen_addr, dict(options.meta))
-        answer = api.ask("POST", path, "logging in", body=json.dumps(body).encode())
-        sink.write(json.loads(answer.body)["SecretID"].encode())
+            answer = ask_person(api, options.method, options.oidc_callback_listen_addr, dict(options.meta))
+        token = json.loads(answer.body)
+        sink.write(token["SecretID"].encode())
+    if options.type == "oidc":
+        until = f" until {token['ExpirationTime'][:19].replace('T', ' ')} UTC" if token.get("ExpirationTime") else ""
+        complain(f"Logged in as {token.get('Name') or token['AccessorID']}{until}. The token is in {options.token_sink_file}.")
 
 
 def _credentials(path: str) -> str:

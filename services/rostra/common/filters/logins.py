@@ -24,19 +24,19 @@ class MappedClaims(Mapping[str, Any]):
 
     def __init__(self, known: Mapping[str, Any], unknown: Mapping[str, str]) -> None:
         self._known = known
-        self._unknown = unknown
+        self.unknown = unknown
 
     def __getitem__(self, name: str) -> Any:
-        if name in self._unknown:
-            raise UnknownValue(self._unknown[name])
+        if name in self.unknown:
+            raise UnknownValue(self.unknown[name])
         return self._known[name]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._known)
 
     def __len__(self) -> int:
-        if self._unknown and not self._known:
-            raise UnknownValue(next(iter(self._unknown.values())))
+        if self.unknown and not self._known:
+            raise UnknownValue(next(iter(self.unknown.values())))
         return len(self._known)
 
 

@@ -149,6 +149,8 @@ class Token(Struct, frozen=True, gc=False):
     name: str = ""
     invitation: Invitation | None = None
     membership: Membership | None = None
+    account: str = ""
+    """The person who has signed on, as ``ISSUER#SUB``. An issuer has no ``#``."""
 
     def __repr__(self) -> str:
         """Without the secret, so that it gets into no log or error."""
@@ -295,6 +297,17 @@ class SetSecrets(Struct, frozen=True):
 
 
 AccessCommand: TypeAlias = SetAccess | RemoveAccess | BeginAccess | ExpireTokens | AdmitNode | NoteMember | SetSecrets
+
+
+class OidcCallback(Struct, frozen=True):
+    """The parameters with which a provider has sent the browser back, and the nonce with which the client began."""
+
+    state: str
+    code: str
+    client_nonce: str
+    iss: str | None = None
+    """Empty: the provider sent none. None: the client does not pass it on, as those of version 0.4."""
+    error: str = ""
 
 
 class TokenGrants(Struct, frozen=True):

@@ -31,7 +31,7 @@ CONFIG_KEYS: Final[Mapping[str, Set[str]]] = {
     "kubernetes": frozenset({"Host", "CACert", "ServiceAccountJWT"}),
     "oidc": frozenset({
         "OIDCDiscoveryURL", "OIDCDiscoveryCACert", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs", "OIDCScopes", "OIDCACRValues",
-        "JWTSupportedAlgs", "BoundAudiences", "ClaimMappings", "ListClaimMappings", "ClockSkewLeeway",
+        "JWTSupportedAlgs", "BoundAudiences", "ClaimMappings", "ListClaimMappings", "ClockSkewLeeway", "OIDCDisableUserInfo",
     }),
 }  # fmt: skip
 """The types of auth methods, and the keys of their configuration."""
@@ -101,6 +101,8 @@ def level_of_record(record: AccessRecord) -> int:
             is_new = not record.origin and any(each.template not in FIRST_TEMPLATES for each in record.templated_policies)
         case BindingRule():
             is_new = "/" in _VARIABLE.sub("", record.bind_name) and record.bind_name not in FIRST_TEMPLATES
+        case AuthMethod(type="oidc") if "OIDCDisableUserInfo" in _as_written(record):
+            return 5
         case AuthMethod(type="oidc"):
             return 4  # version 0.3 would show its client secret to tokens that may only read
         case AuthMethod():
@@ -252,10 +254,15 @@ def fill_variables(name: str, identity: Mapping[str, Mapping[str, object]], *, l
 
 
 def token_name(method: AuthMethod, identity: Mapping[str, Mapping[str, object]]) -> str:
-    """The name of the token for a login. It is only a label, so a long one is cut."""
+    """The name of the token for a login."""
     own = method_variables(method)
     name = _VARIABLE.sub(lambda found: own.get(found[0][2:-1].strip()) or fill_variables(found[0], identity), method.token_name_format)
-    return name[:MAX_ROLE_NAME_LENGTH]
+    return as_token_name(name)
+
+
+def as_token_name(text: str) -> str:
+    """Makes one line of a claim. It is only a label, so a long one is cut."""
+    return "".join(each if each.isprintable() else "\N{REPLACEMENT CHARACTER}" for each in text[:MAX_ROLE_NAME_LENGTH])
 
 
 def method_variables(method: AuthMethod) -> Mapping[str, str]:

@@ -38,12 +38,13 @@ class EarlierCheck(Struct, frozen=True, gc=False):
 
 class Author(Struct, frozen=True, gc=False):
     """``accessor_id`` names the token that the server has judged. With ``ordered``, an agent made that change by order of this author.
-    ``name`` is that of the token when the command was applied. It is not in the log, because each server finds it in its state."""
+    ``name`` and ``account`` are those of the token when the command was applied. They are not in the log: each server has the token."""
 
     kind: AuthorKind
     accessor_id: str = ""
     ordered: EarlierCheck | None = None
     name: str = ""
+    account: str = ""
 
 
 UNKNOWN: Final = Author(AuthorKind.UNKNOWN)
@@ -61,9 +62,9 @@ def client_author(accessor_id: str, is_agent: bool = False) -> Author:
 
 
 @lru_cache(KEPT)
-def named(author: Author, name: str) -> Author:
-    """The author with the name of its token."""
-    return replace(author, name=name)
+def named(author: Author, name: str, account: str) -> Author:
+    """The author with the name and the account of its token."""
+    return replace(author, name=name, account=account)
 
 
 @lru_cache(KEPT)

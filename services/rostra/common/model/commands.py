@@ -115,6 +115,8 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.AdmitNode.date_ns": 4,
     "rostra.v1.AclToken.membership": 4,
     "rostra.v1.AclInvitation.policies": 5,
+    "rostra.v1.AclToken.account": 5,
+    "rostra.v1.KeyVersion.author_account": 5,
     "rostra.v1.StateFrame.history_prefix": HISTORY_LEVEL,
     "rostra.v1.StateFrame.past_change": HISTORY_LEVEL,
     **{f"rostra.v1.CheckDefinition.{kind.field}": kind.level for kind in CHECK_KINDS if kind.level > 1},

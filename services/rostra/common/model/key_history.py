@@ -49,6 +49,7 @@ class Stamp(Struct, frozen=True, gc=False):
     author_kind: int = common_pb2.AUTHOR_KIND_UNKNOWN
     accessor_id: str = ""
     author_name: str = ""
+    author_account: str = ""
 
 
 class PastChange(Struct, frozen=True, gc=False):

@@ -113,6 +113,7 @@ def token_to_proto(token: Token) -> acl_pb2.AclToken:
         modify_index=token.modify_index,
         origin=token.origin,
         name=token.name,
+        account=token.account,
         invitation=_invitation_to_proto(token.invitation) if token.invitation is not None else None,
         membership=acl_pb2.AclMembership(**asdict(token.membership)) if token.membership is not None else None,
     )
@@ -138,6 +139,7 @@ def token_from_proto(message: acl_pb2.AclToken) -> Token:
         name=message.name,
         invitation=_invitation_from_proto(message.invitation) if message.HasField("invitation") else None,
         membership=_membership_from_proto(message.membership) if message.HasField("membership") else None,
+        account=message.account,
     )
 
 

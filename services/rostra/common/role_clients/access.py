@@ -7,7 +7,7 @@ from heapq import merge
 from operator import attrgetter
 from typing import Final
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from rostra.common.access.proto import question_to_proto, verdict_from_proto
 from rostra.common.access.questions import Question, Verdict
@@ -19,6 +19,7 @@ from rostra.common.model.access import (
     Expansion,
     Invitation,
     Link,
+    OidcCallback,
     Policy,
     Replication,
     Role,
@@ -153,9 +154,9 @@ class AccessClient(ServerClient):
         request = acl_pb2.BeginOidcLoginRequest(auth_method=auth_method, redirect_uri=redirect_uri, client_nonce=client_nonce, meta=meta)
         return str((await self._call("BeginOidcLogin", request, Repeat.NEVER)).auth_url)
 
-    async def finish_oidc_login(self, auth_method: str, state: str, code: str, client_nonce: str) -> Token:
+    async def finish_oidc_login(self, auth_method: str, callback: OidcCallback) -> Token:
         """Makes a token for the answer of the provider. Raises ``PermissionDenied`` if that is not valid."""
-        request = acl_pb2.FinishOidcLoginRequest(auth_method=auth_method, state=state, code=code, client_nonce=client_nonce)
+        request = acl_pb2.FinishOidcLoginRequest(auth_method=auth_method, **asdict(callback))
         return token_from_proto((await self._call("FinishOidcLogin", request, Repeat.NEVER)).token)
 
     async def logout(self) -> int:

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec import field
 
+from rostra.common.model.access import OidcCallback
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.rpc.failed_logins import FailureLimit
 from rostra.gateway.api.acl.acl import AclSubject
@@ -53,6 +54,8 @@ class CallbackBody(Body):
     state: str = ""
     code: str = ""
     client_nonce: str = ""
+    iss: str | None = None
+    error: str = ""
 
 
 class LoginEndpoints(AclSubject):
@@ -93,9 +96,9 @@ class LoginEndpoints(AclSubject):
     async def callback(self, request: Request) -> Answer:
         acl = self._asked(request)
         wish = decode_body(request.body, CallbackBody, DECODING)
-        credentials = (wish.auth_method, wish.state, wish.code, wish.client_nonce)
-        async with self._failures.attempt(request.client, credentials):
-            return self._json(request, acl_record(await acl.finish_oidc_login(*credentials)))
+        callback = OidcCallback(wish.state, wish.code, wish.client_nonce, wish.iss, wish.error)
+        async with self._failures.attempt(request.client, (wish.auth_method, callback)):
+            return self._json(request, acl_record(await acl.finish_oidc_login(wish.auth_method, callback)))
 
     async def logout(self, request: Request) -> Answer:
         """Removes the token that the request carries."""

@@ -111,6 +111,7 @@ class TokenRecord(Struct, rename="pascal"):
     templated_policies: list[TemplatedPolicyRecord] | UnsetType
     local: bool
     auth_method: str | UnsetType
+    account: str | UnsetType
     expiration_time: str | UnsetType
     create_time: str
     hash: str
@@ -187,6 +188,7 @@ def token_record(token: Token, *, is_bootstrap: bool = False) -> TokenRecord:
         templated_policies=_templated(token.templated_policies),
         local=token.is_local,
         auth_method=token.auth_method or UNSET,
+        account=token.account or UNSET,
         expiration_time=format_time(token.expiration_time_ns) if token.expiration_time_ns else UNSET,
         create_time=format_time(token.create_time_ns),
         hash=change_hash(token),

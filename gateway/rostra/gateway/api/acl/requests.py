@@ -93,7 +93,7 @@ class RoleBody(Body):
 class TokenBody(Body):
     """``PUT /v1/acl/token``. ``ExpirationTTL`` is text with a unit, or nanoseconds."""
 
-    ignored: ClassVar = SHOWN
+    ignored: ClassVar = SHOWN | {"account"}
 
     name: str = ""
     accessor_id: str = field(name="AccessorID", default="")

@@ -134,6 +134,11 @@ def _version(version: keys_pb2.KeyVersion, without_values: bool) -> dict[str, An
         "Value": None if without_values or version.deleted else version.value,
         "Size": version.size,
         "Flags": version.flags,
-        "Author": {"Kind": _KINDS.get(version.author_kind, "unknown"), "AccessorID": version.accessor_id, "Name": version.author_name},
+        "Author": {
+            "Kind": _KINDS.get(version.author_kind, "unknown"),
+            "AccessorID": version.accessor_id,
+            "Name": version.author_name,
+            **({"Account": version.author_account} if version.author_account else {}),
+        },
         "Restored": version.restored,
     }

@@ -79,9 +79,10 @@ const unknown = (failure) =>
 /** @param {{CompleteFromTime: string}} answer */
 const reach = ({ CompleteFromTime }) => t("versions.complete", { time: exactly(Date.parse(CompleteFromTime)) });
 
-/** @param {Page} page @param {{Kind: string, AccessorID: string, Name: string}} by */
-function author(page, { Kind, AccessorID, Name }) {
-  if (Kind === "token") return recordLink(page, { href: to(`acls/tokens/${AccessorID}`) }, Name || t("nav.token", { name: AccessorID }));
+/** @param {Page} page @param {{Kind: string, AccessorID: string, Name: string, Account?: string}} by */
+function author(page, { Kind, AccessorID, Name, Account }) {
+  const name = h("span", { title: Account }, Name || t("nav.token", { name: AccessorID }));
+  if (Kind === "token") return recordLink(page, { href: to(`acls/tokens/${AccessorID}`) }, name);
   if (Kind === "anonymous" && !agent.acl) return t("by.request");
   return t(hasWords(`by.kind_${Kind}`) ? `by.kind_${Kind}` : "by.unknown");
 }

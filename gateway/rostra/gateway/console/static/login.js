@@ -50,12 +50,13 @@ export async function finishLogin(answer) {
   if (!begun.State || answer.get("state") !== begun.State) return t("login.foreign");
   sessionStorage.removeItem(BEGUN);
   begunAt = back;
-  const error = [answer.get("error"), answer.get("error_description")].filter(Boolean).join(": ");
-  if (error) return t("login.provider", { text: error });
+  const [Code, Iss, error] = ["code", "iss", "error"].map((name) => answer.get(name) ?? "");
   try {
-    token.set(JSON.parse(await write("POST", "/v1/acl/oidc/callback", { ...begun, Code: answer.get("code") })).SecretID);
+    token.set(JSON.parse(await write("POST", "/v1/acl/oidc/callback", { ...begun, Code, Iss, Error: error })).SecretID);
   } catch (failure) {
-    return t("login.failed", { text: reason(failure) });
+    // An error with a wrong issuer is not that of the provider (RFC 9207).
+    if (!error || reason(failure).startsWith("Iss ")) return t("login.failed", { text: reason(failure) });
+    return t("login.provider", { text: [error, answer.get("error_description")].filter(Boolean).join(": ") });
   }
   sessionStorage.setItem(GIVEN, token.get());
   await go(back, { replace: true });

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from rostra.catalog.store.access_tables import AccessTables
 from rostra.common.filters import compile_filter
-from rostra.common.filters.logins import LOGIN, Identity
+from rostra.common.filters.logins import LOGIN, Identity, MappedClaims
 from rostra.common.filters.selectors import UnknownValue
 from rostra.common.model.access import AuthMethod, BindingRule, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token
 from rostra.common.model.access_rules import fill_variables, is_identity, token_name
@@ -26,11 +26,16 @@ class Binder:
         self._roles: list[Link] = []
         self._policies: list[Link] = []
         self._templated: list[TemplatedPolicy] = []
+        self._unreadable: set[str] = set()
+        """Why claims in the selectors that did not match cannot be read."""
 
     def add(self, rule: BindingRule) -> None:
         """Adds what the rule grants, if its selector matches. Roles and policies that do not exist are left out, as in Consul. Raises
         ``BadRequest`` for a selector that this version cannot read."""
         if rule.selector and not compile_filter(rule.selector, LOGIN)(self._identity):
+            for claims in self._identity.values():
+                if isinstance(claims, MappedClaims):
+                    self._unreadable.update(reason for name, reason in claims.unknown.items() if name in rule.selector)
             return
         match rule.bind_type:
             case "service":
@@ -50,7 +55,7 @@ class Binder:
     def links(self) -> Token:
         """A token without IDs that has all links. Raises ``PermissionDenied`` if there are none."""
         if not (self._services or self._nodes or self._roles or self._policies or self._templated):
-            raise PermissionDenied("Permission denied")
+            raise PermissionDenied(": ".join(["Permission denied", *sorted(self._unreadable)]))
         return Token(
             "",
             policies=tuple(self._policies),
@@ -60,10 +65,11 @@ class Binder:
             templated_policies=tuple(self._templated),
         )
 
-    def token_name(self, method: AuthMethod) -> str:
-        """The name of the new token. It grants nothing, so a claim that cannot be read only leaves the token without one."""
+    def token_name(self, method: AuthMethod, labels: Identity | None = None) -> str:
+        """The name of the new token, from ``labels`` or else from the identity. It grants nothing, so a claim that cannot be read only
+        leaves the token without one."""
         try:
-            return token_name(method, self._identity)
+            return token_name(method, labels or self._identity)
         except UnknownValue:
             return ""
 

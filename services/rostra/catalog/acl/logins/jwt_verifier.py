@@ -37,13 +37,14 @@ class JwtVerifier:
     async def claims(self, token: str) -> Claims:
         """The claims of a valid token."""
         settings = self._settings
-        claims = await self._signed_claims(token)
+        claims = await self.signed_claims(token)
         if settings.discovery_url and claims.get("iss") != settings.discovery_url:
             raise PermissionDenied(f'error validating signature: token issued by a different provider, expected "{settings.discovery_url}"')
         check_claims(claims, settings, self._clock(), needs_expiration=bool(settings.discovery_url))
         return claims
 
-    async def _signed_claims(self, token: str) -> Claims:
+    async def signed_claims(self, token: str) -> Claims:
+        """The claims of a token, of which only the signature is checked."""
         key_id = key_id_of(token)
         if self._given:
             return await self._read(token, self._given)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from rostra.catalog.acl.logins.addresses import Target, check_next, check_url
-from rostra.catalog.acl.logins.fetch import fetch
+from rostra.catalog.acl.logins.fetch import Page, fetch
 from rostra.catalog.acl.logins.keys import Key, read_key_set
 from rostra.catalog.acl.logins.settings import MAX_KEYS, JwtSettings
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
@@ -21,6 +21,7 @@ KEPT_S: Final = 3600.0
 """How long fetched keys are used if they cannot be fetched again."""
 PAUSE_S: Final = 10.0
 """Shortest time between two fetches for tokens that no known key has signed. Anybody can send such tokens."""
+NO_KEYS: Final = "the provider publishes no usable key, so nobody can log in: let it sign with a key pair, not with HS256"
 EXPOSED: Final = "keys of an auth method are fetched without encryption: anyone who can change this traffic can log in"
 
 
@@ -71,10 +72,11 @@ class FetchedKeys:
         """Fetches the keys now. Returns warnings. Raises ``Unavailable``."""
         settings = self._settings
         target = await self._discover(settings.discovery_url) if settings.discovery_url else check_url(settings.keys_url)
-        document = (await fetch(target, settings.authorities, admit=self._admit)).json()
+        document = _document(await fetch(target, settings.authorities, admit=self._admit))
         self._keys = await asyncio.to_thread(read_key_set, document)
         self._fetched_at = self._tried_at = self._clock()
-        return [f"{EXPOSED} ({self._exposed})"] if self._exposed else []
+        warnings = [f"{EXPOSED} ({self._exposed})"] if self._exposed else []
+        return warnings if self._keys else [*warnings, NO_KEYS]
 
     async def _renew(self) -> None:
         try:
@@ -90,7 +92,7 @@ class FetchedKeys:
         try:
             target = check_url(f"{issuer.rstrip('/')}/.well-known/openid-configuration")
             page = await fetch(target, self._settings.authorities, admit=self._admit)
-            document = page.json()
+            document = _document(page)
             if (named := document.get("issuer")) != issuer:
                 raise Unavailable(f'issuer did not match the issuer returned by provider, expected "{issuer}" got "{str(named)[:200]}"')
             self._description = document
@@ -115,3 +117,10 @@ class FetchedKeys:
 
     def _age_s(self) -> float:
         return self._clock() - self._fetched_at
+
+
+def _document(page: Page) -> dict[str, Any]:
+    try:
+        return page.json()
+    except Unavailable as error:
+        raise Unavailable(f"{error} (GET {page.target.shown})") from None

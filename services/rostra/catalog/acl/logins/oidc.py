@@ -2,43 +2,46 @@
 
 from __future__ import annotations
 
-import asyncio
-import re
+import logging
 import secrets
-from base64 import b64encode
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Mapping, Sequence
 from hashlib import sha256
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import quote, urlencode
 
-from msgspec.structs import replace
-
-from rostra.catalog.acl.logins.addresses import Target, check_next, check_url, refuse_exposed
-from rostra.catalog.acl.logins.fetch import fetch
 from rostra.catalog.acl.logins.jwt_verifier import JwtVerifier
+from rostra.catalog.acl.logins.oidc_errors import shown
+from rostra.catalog.acl.logins.oidc_requests import ProviderRequests, UserInfoRefused, new_deadline
 from rostra.catalog.acl.logins.oidc_state import VALID_S, State, StateKey, base64url
 from rostra.catalog.acl.logins.settings import OidcSettings
-from rostra.catalog.acl.logins.web_tokens import Claims, lacks_claims, names_in
+from rostra.catalog.acl.logins.web_tokens import Claims, Unreadable, lacking_claims, names_in
 from rostra.common.filters.logins import Identity
-from rostra.common.model.access_rules import MAX_ROLE_NAME_LENGTH
+from rostra.common.model.access import OidcCallback
+from rostra.common.model.access_rules import as_token_name
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
-TIMEOUT_S: Final = 8.0
-"""For all requests to the provider in one step of a login. There can be six, and the client waits 10 s."""
-FORM: Final = "application/x-www-form-urlencoded"
+log = logging.getLogger("rostra.catalog")
+
 MAX_CLAIM_NAMES: Final = 100
-_ERROR: Final = re.compile(r"[a-z_]{1,64}")
-"""The code of an error (RFC 6749, section 5.2). Other text of the provider is not passed on, because it can repeat the client secret."""
+MAX_SUBJECT: Final = 255
+"""Most characters of ``sub`` (section 2)."""
+UNVERIFIED: Final = Unreadable("the provider has not verified the address (email_verified)")
 
 
 class Person(NamedTuple):
-    """Who has logged in. ``name`` is the mail address, or else the provider's ID. ``meta`` is the client's free text."""
+    """The person who has logged in."""
 
     identity: Identity
+    """The claims for binding rules."""
+    labels: Identity
+    """The claims for ``TokenNameFormat``. They have the mail address only if it is verified."""
     name: str
+    """The verified mail address, or else ``sub``."""
+    account: str
+    """As ``Token.account``."""
     claim_names: Sequence[str]
     meta: Mapping[str, str]
+    """The client's free text."""
 
 
 class OidcVerifier:
@@ -49,12 +52,13 @@ class OidcVerifier:
         self._id_tokens = id_tokens
         self._clock = clock
         self._key = StateKey(settings.client_secret)
+        self._provider = ProviderRequests(settings, id_tokens)
 
     async def prepare(self) -> Sequence[str]:
         warnings = await self._id_tokens.prepare()
         try:
             for name in ("authorization_endpoint", "token_endpoint"):
-                await self._endpoint(name)
+                await self._provider.endpoint(name)
         except Unavailable as error:
             raise BadRequest(f"Invalid Auth Method: error checking OIDCDiscoveryURL: {error}", field="Config.OIDCDiscoveryURL") from None
         return warnings
@@ -68,8 +72,8 @@ class OidcVerifier:
         settings, derive, random = self._settings, self._key.derive, secrets.token_urlsafe(16)
         if redirect_uri not in settings.redirect_uris:
             raise BadRequest(f'RedirectURI "{redirect_uri[:200]}" is not in AllowedRedirectURIs of the auth method', field="RedirectURI")
-        async with self._asking():
-            target = await self._endpoint("authorization_endpoint")
+        async with self._provider.asking("discovery", new_deadline()):
+            target = await self._provider.endpoint("authorization_endpoint")
         query = {
             "response_type": "code",
             "client_id": settings.client_id,
@@ -85,59 +89,33 @@ class OidcVerifier:
         }
         return f"{target.origin}{target.path}{'&' if '?' in target.path else '?'}{urlencode(query, quote_via=quote)}"
 
-    async def finish(self, method: str, state_text: str, code: str, client_nonce: str) -> Person:
+    async def finish(self, method: str, callback: OidcCallback) -> Person:
         """Raises ``PermissionDenied``, and ``Unavailable`` if the provider fails. Only the provider knows whether the code was used."""
-        settings, state = self._settings, self._key.read(state_text, method, client_nonce, self._clock())
-        if not code or state.redirect_uri not in settings.redirect_uris:
-            raise PermissionDenied("the redirect URI is no longer in AllowedRedirectURIs" if code else "Code is missing")
-        async with self._asking():
-            tokens = await self._exchange(code, state)
+        state, deadline = self._key.read(callback.state, method, callback.client_nonce, self._clock()), new_deadline()
+        if state.redirect_uri not in self._settings.redirect_uris:
+            raise PermissionDenied("the redirect URI is no longer in AllowedRedirectURIs")
+        description = await self._provider.description(deadline)
+        self._check_callback(callback, announces_issuer=description.get("authorization_response_iss_parameter_supported") is True)
+        form = {"grant_type": "authorization_code", "code": callback.code, "redirect_uri": state.redirect_uri}
+        tokens = await self._provider.tokens({**form, "code_verifier": self._key.derive("verifier", state.random)}, deadline)
+        async with self._provider.asking("keys", deadline):
             claims = await self._id_tokens.claims(tokens["id_token"])
-            self._check_id_token(claims, state)
-            if lacks_claims(claims, settings.id_tokens) and (await self._description()).get("userinfo_endpoint"):
-                claims = await self._with_user_info(claims, str(tokens.get("access_token")))
-        name = str(claims.get("email") or claims["sub"])[:MAX_ROLE_NAME_LENGTH]
-        return Person(names_in(claims, settings.id_tokens), name, [each[:64] for each in sorted(claims)[:MAX_CLAIM_NAMES]], state.meta)
+        self._check_id_token(claims, state)
+        if self._settings.asks_user_info and description.get("userinfo_endpoint"):
+            claims = await self._with_user_info(claims, str(tokens.get("access_token")), deadline)
+        return self._person(claims, state.meta)
 
-    @asynccontextmanager
-    async def _asking(self) -> AsyncIterator[None]:
-        """Limits the time of the requests to the provider, and names it in their errors."""
-        try:
-            async with asyncio.timeout(TIMEOUT_S):
-                yield
-        except (TimeoutError, Unavailable) as error:
-            problem = str(error) or f"no answer within {TIMEOUT_S:g} s"
-            raise Unavailable(f"the login with the provider {self._settings.id_tokens.discovery_url} failed: {problem}") from None
-
-    async def _description(self) -> dict[str, Any]:
-        return await self._id_tokens.fetched.description()
-
-    async def _endpoint(self, name: str) -> Target:
-        try:
-            target = check_next(check_url(self._settings.id_tokens.discovery_url), str((await self._description()).get(name)))
-            refuse_exposed(target)
-        except BadRequest as error:
-            raise Unavailable(f"the provider names no usable {name}: {error}") from None
-        return target
-
-    async def _exchange(self, code: str, state: State) -> dict[str, Any]:
-        """The tokens for a code (RFC 6749, sections 2.3.1 and 4.1.3)."""
-        settings, verifier = self._settings, self._key.derive("verifier", state.random)
-        form = {"grant_type": "authorization_code", "code": code, "redirect_uri": state.redirect_uri, "code_verifier": verifier}
-        basic = b64encode(f"{quote(settings.client_id, safe='')}:{quote(settings.client_secret, safe='')}".encode()).decode()
-        ways = (await self._description()).get("token_endpoint_auth_methods_supported")
-        if isinstance(ways, list) and "client_secret_basic" not in ways:
-            basic, form = "", {**form, "client_id": settings.client_id, "client_secret": settings.client_secret}
-        target, body = await self._endpoint("token_endpoint"), urlencode(form).encode()
-        page = await fetch(target, settings.id_tokens.authorities, token=basic, scheme="Basic", body=body, body_type=FORM)
-        tokens = (replace(page, status=200) if page.status in (400, 401) else page).json()  # these two have the reason in their body
-        if (error := str(tokens.get("error"))) == "invalid_grant":
-            raise PermissionDenied("the provider refuses the Code: it is wrong, was used before, or has expired")
-        if error == "invalid_client":
-            raise Unavailable("it refuses OIDCClientID or OIDCClientSecret")
-        if page.status != 200 or not isinstance(tokens.get("id_token"), str):
-            raise Unavailable(f"it sent no ID token, but the status {page.status} {error if _ERROR.fullmatch(error) else ''}".rstrip())
-        return tokens
+    def _check_callback(self, callback: OidcCallback, *, announces_issuer: bool) -> None:
+        """Keeps the code of one provider from being sent to another (RFC 9207, section 2.4)."""
+        issuer = self._settings.id_tokens.discovery_url
+        if callback.iss and callback.iss != issuer:
+            raise PermissionDenied(f'Iss is "{shown(callback.iss)}", but the login began with the provider "{issuer}"')
+        if callback.error:
+            raise PermissionDenied(f"the provider answered {shown(callback.error)} to the authorization request")
+        if callback.iss == "" and announces_issuer:
+            raise PermissionDenied(f'Iss is empty, but the provider "{issuer}" always sends it')
+        if not callback.code:
+            raise PermissionDenied("Code is missing")
 
     def _check_id_token(self, claims: Claims, state: State) -> None:
         """What section 3.1.3.7 asks besides the checks of every JWT. ``BoundAudiences`` does not replace the client ID."""
@@ -148,10 +126,41 @@ class OidcVerifier:
             raise PermissionDenied("error validating claims: the ID token is of another login (nonce)")
         if not claims.get("sub"):
             raise PermissionDenied("error validating claims: the ID token names nobody (sub)")
+        if len(subject := str(claims["sub"])) > MAX_SUBJECT or not subject.isprintable():
+            raise PermissionDenied(f"error validating claims: sub has a control character, or more than {MAX_SUBJECT} characters")
 
-    async def _with_user_info(self, claims: Claims, access_token: str) -> Claims:
-        """Adds the claims of UserInfo (section 5.3). Its failure ends the login, because an absent claim matches ``not in``."""
-        info = (await fetch(await self._endpoint("userinfo_endpoint"), self._settings.id_tokens.authorities, token=access_token)).json()
-        if info.get("sub") != claims["sub"]:
+    async def _with_user_info(self, claims: Claims, access_token: str, deadline: float) -> Claims:
+        """Adds the claims of UserInfo (section 5.3), if some are needed. After a refusal they are unreadable, because an absent claim
+        matches ``not in``. An outage ends a login that lacks mapped claims, because its token could lack rights for hours."""
+        own = {name: value for name, value in claims.items() if value is not None}
+        lacking = lacking_claims(own, self._settings.id_tokens)
+        if not lacking and ("email" not in own or "email_verified" in own):
+            return own
+        try:
+            info = await self._provider.user_info(access_token, deadline)
+        except Unavailable as error:
+            if lacking and not isinstance(error, UserInfoRefused):
+                raise
+            log.warning("login goes on without UserInfo", extra={"error": str(error), "claims": " ".join(lacking)})
+            return dict.fromkeys(lacking, Unreadable(str(error))) | own
+        if info.get("sub") != own["sub"]:
             raise PermissionDenied("error validating claims: UserInfo is about another person (sub)")
-        return info | {name: value for name, value in claims.items() if value is not None}
+        if info.get("email") != own.get("email"):  # email_verified is only about the address beside it
+            without_address = info if "email" in own else own
+            without_address.pop("email_verified", None)
+        return info | own
+
+    def _person(self, claims: Claims, meta: Mapping[str, str]) -> Person:
+        """Only a verified address names a person (section 5.7). Rules also see one without ``email_verified``, which many providers never
+        send. Some send it as a text."""
+        settings, verified, email = self._settings.id_tokens, claims.get("email_verified"), claims.get("email")
+        is_verified = str(verified).lower() == "true"
+        labels = names_in(claims if is_verified or not email else claims | {"email": UNVERIFIED}, settings)
+        return Person(
+            identity=names_in(claims, settings) if verified is None else labels,
+            labels=labels,
+            name=as_token_name(email if is_verified and email and isinstance(email, str) else str(claims["sub"])),
+            account=f"{settings.discovery_url}#{claims['sub']}",
+            claim_names=[each[:64] for each in sorted(claims)[:MAX_CLAIM_NAMES] if not isinstance(claims[each], Unreadable)],
+            meta=meta,
+        )

@@ -15,10 +15,10 @@ from rostra.catalog.acl.logins.oidc import OidcVerifier
 from rostra.catalog.acl.logins.verifiers import Verifiers
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.common.filters.logins import Identity
-from rostra.common.model.access import AuthMethod, Token
+from rostra.common.model.access import AuthMethod, OidcCallback, Token
 from rostra.common.rpc.failed_logins import FailureLimit
 from rostra.common.rpc.time_slices import in_slices
-from rostra.errors import BadRequest, PermissionDenied
+from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
 log = logging.getLogger("rostra.catalog")
 
@@ -60,17 +60,22 @@ class Logins:
         metrics.OIDC_BEGUN.labels(method.name).inc()
         return url
 
-    async def finish(self, name: str, state: str, code: str, client_nonce: str, source: str) -> tuple[AuthMethod, Token, Mapping[str, str]]:
+    async def finish(self, name: str, callback: OidcCallback, source: str) -> tuple[AuthMethod, Token, Mapping[str, str]]:
         """``verify`` for the answer of the provider. Also returns the ``meta`` of ``begin``."""
-        async with self._attempt(name, (state, code, client_nonce), source) as method:
-            person = await self._oidc(method).finish(method.name, state, code, client_nonce)
+        async with self._attempt(name, callback, source) as method:
             try:
-                links = await self._bind(method, person.identity)
-            except PermissionDenied:
-                log.warning("login refused by the binding rules", extra={"method": method.name, "claims": " ".join(person.claim_names)})
+                person = await self._oidc(method).finish(method.name, callback)
+            except (PermissionDenied, Unavailable) as error:
+                log.warning("login failed", extra={"method": method.name, "error": str(error)})
+                raise
+            try:
+                links = await self._bind(method, person.identity, person.labels)
+            except PermissionDenied as error:
+                whose = {"method": method.name, "person": person.name, "account": person.account, "claims": " ".join(person.claim_names)}
+                log.warning("login refused by the binding rules", extra={**whose, "error": str(error)})
                 raise
         method = replace(method, max_token_ttl_ns=method.max_token_ttl_ns or OIDC_TTL_NS)
-        return method, replace(links, name=links.name or person.name), person.meta
+        return method, replace(links, name=links.name or person.name, account=person.account), person.meta
 
     @asynccontextmanager
     async def _attempt(self, name: str, credentials: Hashable, source: str) -> AsyncIterator[AuthMethod]:
@@ -98,7 +103,7 @@ class Logins:
             raise PermissionDenied("ACL not found")
         return verifier
 
-    async def _bind(self, method: AuthMethod, identity: Identity) -> Token:
+    async def _bind(self, method: AuthMethod, identity: Identity, labels: Identity | None = None) -> Token:
         """What the binding rules of the method give to the identity."""
         access = self._driver.state.store.access
         binder = Binder(access, identity, self._datacenter, self._is_registered)
@@ -108,7 +113,7 @@ class Logins:
                 binder.add(rule)
             except BadRequest as error:  # another version has accepted it; rules only add rights, so the others still count
                 log.warning("binding rule ignored: its selector is invalid", extra={"rule": rule.id, "error": str(error)})
-        return replace(binder.links(), name=binder.token_name(method))
+        return replace(binder.links(), name=binder.token_name(method, labels))
 
     def _is_registered(self, kind: str, name: str) -> bool:
         store = self._driver.state.store

@@ -58,6 +58,7 @@ class OidcSettings(Struct, frozen=True, kw_only=True):
     redirect_uris: Sequence[str]
     scopes: Sequence[str]
     acr_values: Sequence[str]
+    asks_user_info: bool
 
 
 def read_jwt_settings(config: Mapping[str, Any]) -> JwtSettings:
@@ -103,6 +104,7 @@ def read_oidc_settings(config: Mapping[str, Any]) -> OidcSettings:
         redirect_uris=redirect_uris,
         scopes=tuple(dict.fromkeys(("openid", *_texts(config, "OIDCScopes")))),
         acr_values=_texts(config, "OIDCACRValues"),
+        asks_user_info=not _flag(config, "OIDCDisableUserInfo"),
     )
 
 
@@ -132,6 +134,13 @@ def _text(config: Mapping[str, Any], name: str) -> str:
     value = config.get(name) or ""
     if not isinstance(value, str):
         raise _mistyped(name, "type 'string'", value)
+    return value
+
+
+def _flag(config: Mapping[str, Any], name: str) -> bool:
+    value = config.get(name) or False
+    if not isinstance(value, bool):
+        raise _mistyped(name, "type 'bool'", value)
     return value
 
 

@@ -7,26 +7,34 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import jwt
-from msgspec import DecodeError, json
+from msgspec import DecodeError, Struct, json
 
 from rostra.catalog.acl.logins.keys import Key
-from rostra.catalog.acl.logins.settings import JwtSettings
+from rostra.catalog.acl.logins.settings import ALGORITHMS, EDDSA, JwtSettings
 from rostra.common.filters.logins import Identity, MappedClaims
 from rostra.common.filters.selectors import UnknownValue
 from rostra.errors import PermissionDenied
 
-MAX_LENGTH: Final = 32_768
-"""Most characters of a token."""
+MAX_LENGTH: Final = 262_144
+"""Most characters of a token: enough for 1,000 groups with names of 190 characters."""
 LONGEST_S: Final = 2**53
 """Larger times are no times."""
 NO_KEY: Final = "no known key successfully validated the token signature"
 _INDEX: Final = re.compile(r"0|[1-9][0-9]{0,17}")
+_KNOWN_ALGORITHMS: Final = (*ALGORITHMS, EDDSA, "HS256", "HS384", "HS512")
 _SIGNATURES: Final = jwt.PyJWS()
 
 Claims = dict[str, Any]
+
+
+class Unreadable(Struct, frozen=True):
+    """The value of a claim that counts neither as present nor as absent."""
+
+    reason: str
 
 
 def key_id_of(token: str) -> str:
@@ -51,6 +59,9 @@ def read_claims(token: str, keys: Sequence[Key], algorithms: Sequence[str]) -> C
             continue
         if payload is not None:
             return _decode(payload)
+    with suppress(jwt.PyJWTError, ValueError, RecursionError):
+        if (used := jwt.get_unverified_header(token).get("alg")) in _KNOWN_ALGORITHMS and used not in algorithms:
+            raise PermissionDenied(f"{NO_KEY}: it is signed with {used}, and the auth method accepts {', '.join(algorithms)}")
     raise PermissionDenied(NO_KEY)
 
 
@@ -59,7 +70,7 @@ def check_claims(claims: Claims, settings: JwtSettings, now_s: float, *, needs_e
     _check_times(claims, settings, now_s, needs_expiration)
     if settings.issuer and claims.get("iss") != settings.issuer:
         raise _refuse("invalid issuer claim (iss)")
-    audiences = _audiences(claims)
+    audiences = audiences_in(claims)
     if not settings.audiences and audiences:
         raise _refuse("audience claim found in JWT but no audiences are bound")
     if settings.audiences and not any(bound in audiences for bound in settings.audiences):
@@ -71,12 +82,9 @@ def names_in(claims: Claims, settings: JwtSettings) -> Identity:
     return {"value": _mapped(claims, settings.claims, _text), "list": _mapped(claims, settings.list_claims, _texts)}
 
 
-def lacks_claims(claims: Claims, settings: JwtSettings) -> bool:
-    """Whether a mapped claim is absent, or cannot be read."""
-    try:
-        return any(_find(claims, path) is None for path in (*settings.claims, *settings.list_claims))
-    except UnknownValue:
-        return True
+def lacking_claims(claims: Claims, settings: JwtSettings) -> list[str]:
+    """The names of the absent claims that are mapped, whole or in part."""
+    return sorted({name for path in (*settings.claims, *settings.list_claims) if claims.get(name := _parts(path)[0]) is None})
 
 
 def _decode(payload: bytes) -> Claims:
@@ -117,7 +125,7 @@ def _time(claims: Claims, name: str) -> float:
     return float(value)
 
 
-def _audiences(claims: Claims) -> Sequence[str]:
+def audiences_in(claims: Claims) -> Sequence[str]:
     value = claims.get("aud")
     if value is None or value == "":
         return ()
@@ -144,7 +152,9 @@ def _find(claims: Claims, path: str) -> Any:
     Raises ``UnknownValue`` if the claims have another shape than the pointer expects. In Consul, such a claim is absent. Then the selector
     ``value.first != guest`` for ``/groups/0`` admits a token with ``"groups": "guest"``.
     """
-    parts = [part.replace("~1", "/").replace("~0", "~") for part in path[1:].split("/")] if path.startswith("/") else [path]
+    parts = _parts(path)
+    if isinstance(top := claims.get(parts[0]), Unreadable):
+        raise UnknownValue(top.reason)
     elsewhere = claims.get("_claim_names")  # OpenID Connect Core 1.0, section 5.6.2; Entra ID uses it for long lists of groups
     if claims.get(parts[0]) is None and isinstance(elsewhere, dict) and parts[0] in elsewhere:
         raise UnknownValue("the token only names another source for it")
@@ -162,6 +172,10 @@ def _find(claims: Claims, path: str) -> Any:
             case _:
                 raise UnknownValue(f'"{part}" is looked for in a single value')
     return found
+
+
+def _parts(path: str) -> list[str]:
+    return [part.replace("~1", "/").replace("~0", "~") for part in path[1:].split("/")] if path.startswith("/") else [path]
 
 
 def _text(value: Any, claim: str) -> str:

@@ -12,11 +12,13 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from rostra.catalog.acl.logins import fetch, key_sets, oidc
+from rostra.catalog.acl.logins import fetch, key_sets, oidc_requests
 from rostra.catalog.acl.logins.oidc import OidcVerifier, Person
 from rostra.catalog.acl.logins.oidc_state import VALID_S, base64url
 from rostra.catalog.acl.logins.verifiers import Verifiers
-from rostra.common.model.access import AuthMethod
+from rostra.common.filters import compile_filter
+from rostra.common.filters.logins import LOGIN
+from rostra.common.model.access import AuthMethod, OidcCallback
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
 from .credentials import CURVE, STRANGER, signed
@@ -61,7 +63,7 @@ class Company:
         return self.answer(await self.server().begin("company", BACK, "mine", {"a": "b"}), **claims)["state"]
 
     async def finish(self, state: str, **changes: Any) -> Person:
-        return await self.server(**changes).finish("company", state, "code", "mine")
+        return await self.server(**changes).finish("company", OidcCallback(state, "code", "mine"))
 
     def asked(self, path: str) -> list[tuple[str, dict[str, str]]]:
         """The head and the form of each request for a path."""
@@ -77,7 +79,7 @@ async def company() -> AsyncIterator[Company]:
 
 async def test_another_server_finishes_the_login_with_the_verifier_of_its_challenge(company: Company) -> None:
     url = await company.server(OIDCScopes=["email", "openid"], OIDCACRValues=["a", "b"]).begin("company", BACK, "mine", {"a": "b"})
-    query = company.answer(url, email="ada@example.org")
+    query = company.answer(url, email="ada@example.org", email_verified=True)
     assert (query["p"], query["scope"], query["acr_values"], query["redirect_uri"]) == ("1", "openid email", "a b", BACK)
     person = await company.finish(query["state"])
     assert (person.identity["list"], person.name, person.meta) == ({"groups": ("ops",)}, "ada@example.org", {"a": "b"})
@@ -116,7 +118,7 @@ async def test_a_state_is_for_one_method_client_and_secret_and_for_ten_minutes(c
         ("company", "", "mine", "Code"),
     ):
         with pytest.raises(PermissionDenied, match=problem):
-            await company.server().finish(method, state, code, nonce)
+            await company.server().finish(method, OidcCallback(state, code, nonce))
     company.now_s += VALID_S + 1
     with pytest.raises(PermissionDenied, match=r"has expired.*the clocks of the servers differ"):
         await company.finish(state)
@@ -134,6 +136,8 @@ async def test_a_state_is_for_one_method_client_and_secret_and_for_ten_minutes(c
         ({"nonce": "other"}, {}, "of another login"),
         ({"nonce": None}, {}, "of another login"),
         ({"sub": ""}, {}, "names nobody"),
+        ({"sub": "a\nb"}, {}, "control character"),
+        ({"sub": "a" * 256}, {}, "more than 255"),
         ({"iss": "https://other.example"}, {}, "a different provider"),
         ({"exp": 1}, {}, "token is expired"),
         ({"exp": None}, {}, "no expiration time"),
@@ -155,7 +159,7 @@ async def test_a_clock_that_is_behind_the_providers_needs_more_leeway(company: C
 
 
 async def test_user_info_adds_absent_claims_of_the_same_person_or_ends_the_login(company: Company) -> None:
-    state = await company.begin(groups=None, email="signed@example.org")
+    state = await company.begin(groups=None, email="signed@example.org", email_verified=True)
     company.pages["/me"] = (200, {"sub": "7", "groups": ["staff"], "email": "other@example.org"})
     person = await company.finish(state)
     assert (person.identity["list"], person.name) == ({"groups": ("staff",)}, "signed@example.org")
@@ -164,7 +168,7 @@ async def test_user_info_adds_absent_claims_of_the_same_person_or_ends_the_login
     with pytest.raises(PermissionDenied, match="about another person"):
         await company.finish(state)
     company.pages["/me"] = (500, "")
-    with pytest.raises(Unavailable, match="500"):
+    with pytest.raises(Unavailable, match=r"the UserInfo request .* 500"):
         await company.finish(state)
     company.describe(userinfo_endpoint=None)
     assert (await company.finish(state)).identity["list"] == {}
@@ -175,20 +179,22 @@ async def test_user_info_adds_absent_claims_of_the_same_person_or_ends_the_login
     [
         ((503, ""), "503 Service Unavailable"),
         ((401, {"error": "invalid_client", "error_description": SECRET}), "refuses OIDCClientID or OIDCClientSecret"),
-        ((400, {"error": "unauthorized_client"}), "status 400 unauthorized_client"),
-        ((400, {"error": SECRET}), "status 400$"),
+        ((400, {"error": "unauthorized_client"}), "400 Bad Request: unauthorized_client"),
+        ((400, {"error": SECRET}), r"400 Bad Request \(client_secret_post\)$"),
+        ((403, {"error": "x", "error_description": "has\nexpired"}), "403 Forbidden: x: has expired"),
+        ((500, {"error": "x", "error_description": "got the%20secret%2B"}), r"Error: x \(client_secret_basic\)$"),
         ((200, {"id_token": 5}), "no ID token"),
         ((200, []), "no JSON object"),
         ((200, {"id_token": "x" * fetch.MAX_BYTES}), "longer than"),
         (SECRET.encode(), "not HTTP"),
         (redirect("http://127.45.1.2:9/", 307), "credentials go only to the configured host"),
     ],
-    ids=range(9),
+    ids=range(11),
 )
 async def test_a_failure_of_the_provider_names_it_and_no_secret(company: Company, page: Any, problem: str) -> None:
     state = await company.begin()
     company.pages["/token"] = page
-    with pytest.raises(Unavailable, match=f"the provider {company.url} failed: .*{problem}") as raised:
+    with pytest.raises(Unavailable, match=f"the token request to the provider {company.url} failed: .*{problem}") as raised:
         await company.finish(state)
     assert SECRET not in str(raised.value)
 
@@ -197,9 +203,9 @@ async def test_all_requests_of_a_login_share_one_time_limit(company: Company, mo
     server, state = company.server(), await company.begin()
     await server.prepare()
     company.pages["/token"] = b""
-    monkeypatch.setattr(oidc, "TIMEOUT_S", 0.05)
+    monkeypatch.setattr(oidc_requests, "TIMEOUT_S", 0.05)
     with pytest.raises(Unavailable, match=f"{company.url} failed: no answer within"):
-        await server.finish("company", state, "code", "mine")
+        await server.finish("company", OidcCallback(state, "code", "mine"))
 
 
 async def test_strangers_cannot_make_a_server_flood_a_provider_that_is_down(company: Company) -> None:
@@ -227,3 +233,78 @@ async def test_unsafe_settings_and_addresses_are_refused(company: Company) -> No
             company.describe(**{name: url})
             with pytest.raises(BadRequest, match=f"no usable {name}"):
                 await company.server().prepare()
+
+
+@pytest.mark.parametrize("is_announced", [False, True])
+async def test_a_code_leaves_only_for_its_issuer(company: Company, is_announced: bool) -> None:
+    company.describe(authorization_response_iss_parameter_supported=is_announced)
+    server, state = company.server(), await company.begin()
+    for iss in ("https://other.example", f"{company.url}/", company.url.upper(), *([""] if is_announced else [])):
+        with pytest.raises(PermissionDenied, match=r"^Iss is"):
+            await server.finish("company", OidcCallback(state, "code", "mine", iss))
+    for iss, problem in (("other", "^Iss is"), (company.url, "answered invalid_scope to the authorization request")):
+        with pytest.raises(PermissionDenied, match=problem):
+            await server.finish("company", OidcCallback(state, "code", "mine", iss, "invalid_scope"))
+    assert company.asked("/token") == []
+    for right in (company.url, None, *([] if is_announced else [""])):
+        assert (await server.finish("company", OidcCallback(state, "code", "mine", right))).account == f"{company.url}#7"
+
+
+async def test_signed_user_info_needs_the_providers_key_and_this_client(company: Company) -> None:
+    def answer(key: Any = CURVE, **changes: str) -> None:
+        token = signed({"iss": company.url, "aud": "rostra", "sub": "7", "groups": ["staff"], **changes}, key)
+        company.pages["/me"] = f"HTTP/1.0 200 OK\r\nContent-Type: application/jwt\r\n\r\n{token}\n".encode()
+
+    state = await company.begin(groups=None)
+    answer()
+    assert (await company.finish(state)).identity["list"] == {"groups": ("staff",)}
+    wrong: dict[str, Any]
+    for wrong in ({"key": STRANGER}, {"aud": "other"}, {"iss": "other"}, {"sub": "8"}):
+        answer(**wrong)
+        with pytest.raises(PermissionDenied, match="UserInfo"):
+            await company.finish(state)
+
+
+async def test_claims_of_refused_user_info_match_no_selector(company: Company, caplog: pytest.LogCaptureFixture) -> None:
+    async def matches(**config: Any) -> list[bool]:
+        person = await company.finish(state, ListClaimMappings={"groups": "groups", "/realm/roles": "roles"}, **config)
+        return [compile_filter(each, LOGIN)(person.identity) for each in ("ops in list.groups", "guest not in list.roles")]
+
+    state = await company.begin()
+    company.pages["/me"] = b'HTTP/1.0 401 x\r\nWWW-Authenticate: Bearer error="invalid_token", error_description="MSIS9921"\r\n\r\n'
+    assert (await matches(OIDCDisableUserInfo=True), company.asked("/me")) == ([True, True], [])
+    assert await matches() == [True, False]
+    logged = [vars(each)["error"] for each in caplog.records if "UserInfo" in each.message]
+    assert logged == [f"the UserInfo request to the provider {company.url} failed: 401 Unauthorized: invalid_token: MSIS9921"]
+    with pytest.raises(BadRequest, match="OIDCDisableUserInfo"):
+        company.server(OIDCDisableUserInfo="false")
+
+
+@pytest.mark.parametrize(
+    ("own", "info", "name", "is_seen_by_rules"),
+    [
+        ({"email": "a@b", "email_verified": "true"}, {}, "a@b", True),
+        ({"email": "a@b", "email_verified": False}, {}, "7", False),
+        ({"email": "a@b", "email_verified": "false"}, {}, "7", False),
+        ({"email": "a@b"}, {}, "7", True),
+        ({"email": "a@b"}, {"email": "a@b", "email_verified": True}, "a@b", True),
+        ({"email": "a@b"}, {"email": "own@b", "email_verified": True}, "7", True),
+        ({"email_verified": True}, {"email": "a@b", "email_verified": False}, "7", False),
+        ({"email": "a\nb", "email_verified": True}, {}, "a\ufffdb", False),
+    ],
+)
+async def test_only_a_verified_address_is_a_name(
+    company: Company, own: dict[str, Any], info: dict[str, Any], name: str, is_seen_by_rules: bool
+) -> None:
+    company.pages["/me"] = (200, {"sub": "7", **info})
+    person = await company.finish(await company.begin(**own), ClaimMappings={"email": "mail"})
+    assert (person.name, compile_filter('value.mail == "a@b"', LOGIN)(person.identity)) == (name, is_seen_by_rules)
+
+
+async def test_a_provider_that_signs_with_the_secret_is_told_so(company: Company) -> None:
+    company.pages["/keys"] = key_set()
+    assert await company.server().prepare() == [key_sets.NO_KEYS]
+    state = await company.begin()
+    company.pages["/token"] = (200, {"id_token": signed(None, SECRET * 3, "HS256")})
+    with pytest.raises(PermissionDenied, match="it is signed with HS256"):
+        await company.finish(state)

@@ -36,7 +36,7 @@ def lifetime(token: dict[str, str]) -> timedelta:
 
 async def test_a_token_has_a_name_and_an_end_also_if_the_method_sets_none(guarded: World, company: Company) -> None:
     await create(guarded, company)
-    token = await log_in(guarded, company, email="ada@example.org")
+    token = await log_in(guarded, company, email="ada@example.org", email_verified=True)
     assert (token["Name"], lifetime(token)) == ("ada@example.org", timedelta(hours=8))
     assert token["Description"] == 'token created via login: {"a":"b"}'
     await create(guarded, company, MaxTokenTTL="5m", TokenNameFormat="user ${value.user}")
@@ -56,6 +56,25 @@ async def test_a_refusal_by_the_rules_is_counted_and_logged_with_the_names_of_th
     assert await log_in(guarded, company, groups=["staff"]) == (403, "Permission denied")
     assert [vars(each)["claims"] for each in caplog.records if "binding rules" in each.message] == ["aud exp groups iat iss nonce sub"]
     assert counts() == [each + 1 for each in before]
+    assert [vars(each)["account"] for each in caplog.records if "binding rules" in each.message] == [f"{company.url}#7"]
+
+
+async def test_a_thousand_groups_are_read_and_a_list_that_is_left_out_is_named(guarded: World, company: Company) -> None:
+    await create(guarded, company)
+    assert (await log_in(guarded, company, groups=[*(f"{number:0190}" for number in range(1000)), "ops"]))["SecretID"]
+    company.pages["/me"] = (200, {"sub": "7"})
+    refused = await log_in(guarded, company, groups=None, _claim_names={"groups": "src1"})
+    assert refused == (403, 'Permission denied: claim "groups" cannot be read: the token only names another source for it')
+
+
+async def test_neither_a_format_nor_an_update_makes_a_token_that_of_another_person(guarded: World, company: Company) -> None:
+    await create(guarded, company, Config=company.config(ClaimMappings={"/email": "mail"}), TokenNameFormat="by ${value.mail}")
+    for verified, name in ((True, "by a\ufffdb"), (None, "7"), (False, "7")):
+        token = await log_in(guarded, company, email="a\nb", email_verified=verified)
+        assert token["Name"] == name
+    changed = await ask(guarded, "PUT", f"acl/token/{token['AccessorID']}", {**token, "Account": "other"})
+    assert changed["Account"] == f"{company.url}#7"
+    assert "Account" not in await ask(guarded, "PUT", "acl/token", {"Account": "other"})
 
 
 async def test_the_two_kinds_of_login_do_not_take_each_others_methods(guarded: World, company: Company) -> None:

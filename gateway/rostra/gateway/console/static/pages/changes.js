@@ -106,11 +106,10 @@ export function line(change) {
   );
 }
 
-/** Who caused a change. @param {{kind: string, accessor: string, name?: string, description: string, removed: boolean}} by */
-function author({ kind, accessor, name, description, removed }) {
-  const token = removed
-    ? name || t("by.removed", { accessor })
-    : accessor && h("a", { href: to(`acls/tokens/${encodeURIComponent(accessor)}`), title: accessor }, name || description || accessor);
+/** Who caused a change. @param {{kind: string, accessor: string, name?: string, account?: string, description: string, removed: boolean}} by */
+function author({ kind, accessor, name, account, description, removed }) {
+  const token = removed ? h("span", { title: account || accessor }, name || t("by.removed", { accessor })) : accessor &&
+    h("a", { href: to(`acls/tokens/${encodeURIComponent(accessor)}`), title: account || accessor }, name || description || accessor);
   if (kind === "token") return [t("by.token"), " ", token];
   if (kind === "anonymous" && !agent.acl) return t("by.request");
   return [t(hasWords(`by.kind_${kind}`) ? `by.kind_${kind}` : "by.unknown"), token && [" (", token, ")"]];

@@ -1,0 +1,46 @@
+"""Reads the error in a provider's answer (RFC 6749, section 5.2, and RFC 6750, section 3). Pure."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+from urllib.parse import unquote_plus
+
+from msgspec.structs import replace
+
+from rostra.catalog.acl.logins.fetch import Page
+from rostra.errors import Unavailable
+
+MAX_TEXT: Final = 300
+SECRET_PART: Final = 8
+"""A text is not shown if it repeats so many characters of a secret."""
+_PARAMETER: Final = re.compile(r'\b(error|error_description)="([^"]*)"')
+
+
+class Refusal(NamedTuple):
+    """``text`` has the status, the code and the description, and may be shown to anybody."""
+
+    code: str
+    text: str
+
+
+def refusal_in(page: Page, *secrets: str) -> Refusal:
+    """Reads the error at any status. ``secrets`` are those of the request, which some providers repeat."""
+    try:
+        fields = replace(page, status=200).json()
+    except Unavailable:
+        fields = {}
+    fields = dict(_PARAMETER.findall(page.challenge)) | fields
+    code, description = (shown(fields.get(name)) for name in ("error", "error_description"))
+    parts = [text for text in (code, description) if text and not any(_repeats(text, secret) for secret in secrets)]
+    return Refusal(code, ": ".join([page.status_text, *parts]))
+
+
+def shown(value: object) -> str:
+    """Returns the text of another system as one short line."""
+    return "".join(each if each.isprintable() else " " for each in value[:MAX_TEXT]) if isinstance(value, str) else ""
+
+
+def _repeats(text: str, secret: str) -> bool:
+    size = min(SECRET_PART, len(secret))
+    return any(form[start : start + size] in secret for form in {text, unquote_plus(text)} for start in range(len(form) - size + 1))

@@ -1,0 +1,118 @@
+"""The requests of a server to a provider of OpenID Connect: the code for tokens, and the access token for UserInfo."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from base64 import b64encode
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from typing import Any, Final
+from urllib.parse import quote, urlencode
+
+from rostra.catalog.acl.logins.addresses import Target, check_next, check_url, refuse_exposed
+from rostra.catalog.acl.logins.fetch import fetch
+from rostra.catalog.acl.logins.jwt_verifier import JwtVerifier
+from rostra.catalog.acl.logins.oidc_errors import refusal_in
+from rostra.catalog.acl.logins.settings import OidcSettings
+from rostra.catalog.acl.logins.web_tokens import Claims, audiences_in
+from rostra.errors import BadRequest, PermissionDenied, Unavailable
+
+TIMEOUT_S: Final = 8.0
+"""For all requests to the provider in one step of a login. The client waits 10 s."""
+FORM: Final = "application/x-www-form-urlencoded"
+BASIC: Final = "client_secret_basic"
+POST: Final = "client_secret_post"
+WRONG_CODE: Final = ("invalid_grant", "invalid_code")
+"""The second is Glewlwyd's."""
+WRONG_CLIENT: Final = ("invalid_client", "unauthorized_client")
+LASTING: Final = frozenset(range(400, 500)) - {408, 429}
+"""The statuses that the same request would get again."""
+_JWT: Final = re.compile(rb"[\w=-]+\.[\w=.-]+")
+
+
+class UserInfoRefused(Unavailable):
+    """The provider does not give UserInfo for its access token, as AD FS does not."""
+
+
+class ProviderRequests:
+    """Each ``deadline`` is one of ``new_deadline``. ``Unavailable`` names the provider and the request."""
+
+    def __init__(self, settings: OidcSettings, id_tokens: JwtVerifier) -> None:
+        self._settings = settings
+        self._id_tokens = id_tokens
+        self._issuer = settings.id_tokens.discovery_url
+        self._last_way = ""
+        """The way to send the secret that the provider has last accepted."""
+
+    @asynccontextmanager
+    async def asking(self, request: str, deadline: float) -> AsyncIterator[None]:
+        """Limits the time of a request, and names it in its errors."""
+        failed = f"the {request} request to the provider {self._issuer} failed"
+        try:
+            async with asyncio.timeout_at(deadline):
+                yield
+        except TimeoutError:
+            raise Unavailable(f"{failed}: no answer within the {TIMEOUT_S:g} s of a login") from None
+        except Unavailable as error:
+            raise type(error)(f"{failed}: {error}") from None
+
+    async def description(self, deadline: float) -> dict[str, Any]:
+        async with self.asking("discovery", deadline):
+            return await self._id_tokens.fetched.description()
+
+    async def endpoint(self, name: str) -> Target:
+        try:
+            target = check_next(check_url(self._issuer), str((await self._id_tokens.fetched.description()).get(name)))
+            refuse_exposed(target)
+        except BadRequest as error:
+            raise Unavailable(f"the provider names no usable {name}: {error}") from None
+        return target
+
+    async def tokens(self, form: Mapping[str, str], deadline: float) -> dict[str, Any]:
+        """Exchanges a code (RFC 6749, section 4.1.3). Tries both ways to send the secret (section 2.3.1), because a provider lists those
+        of all its clients, and each client is registered for one."""
+        listed = (await self.description(deadline)).get("token_endpoint_auth_methods_supported")
+        first = self._last_way or (POST if isinstance(listed, list) and BASIC not in listed else BASIC)
+        client_id, secret, authorities = self._settings.client_id, self._settings.client_secret, self._settings.id_tokens.authorities
+        basic = b64encode(f"{quote(client_id, safe='')}:{quote(secret, safe='')}".encode()).decode()
+        answers = []
+        async with self.asking("token", deadline):
+            target = await self.endpoint("token_endpoint")
+            for way in (BASIC, POST) if first == BASIC else (POST, BASIC):
+                header, fields = (basic, form) if way == BASIC else ("", {**form, "client_id": client_id, "client_secret": secret})
+                page = await fetch(target, authorities, token=header, scheme="Basic", body=urlencode(fields).encode(), body_type=FORM)
+                if page.is_success and isinstance((tokens := page.json()).get("id_token"), str):
+                    self._last_way = way
+                    return tokens
+                refusal = refusal_in(page, secret, basic, form["code_verifier"])
+                answers.append(f"{refusal.text} ({way})")
+                if refusal.code in WRONG_CODE:
+                    self._last_way = way  # if the other way has used up the code, the next login works
+                    problem = "the provider refuses the Code: it is wrong, was used before, or has expired"
+                    raise PermissionDenied(f"{problem}: token request: {'; '.join(answers)}")
+                if page.status not in LASTING and refusal.code not in WRONG_CLIENT:
+                    break
+            problem = "it refuses OIDCClientID or OIDCClientSecret" if refusal.code in WRONG_CLIENT else "it sent no ID token"
+            raise Unavailable(f"{problem}: {'; '.join(answers)}")
+
+    async def user_info(self, access_token: str, deadline: float) -> Claims:
+        """Returns the claims of UserInfo, which is JSON or a signed JWT (OpenID Connect Core 1.0, section 5.3.2)."""
+        async with self.asking("UserInfo", deadline):
+            page = await fetch(await self.endpoint("userinfo_endpoint"), self._settings.id_tokens.authorities, token=access_token)
+            if not page.is_success:
+                raise (UserInfoRefused if page.status in LASTING else Unavailable)(refusal_in(page, access_token).text)
+            if not _JWT.fullmatch(body := page.body.strip()):
+                return page.json()
+            try:
+                claims = await self._id_tokens.signed_claims(body.decode())
+                audiences = audiences_in(claims)
+            except PermissionDenied as error:
+                raise PermissionDenied(f"error validating UserInfo: {error}") from None
+        if claims.get("iss", self._issuer) != self._issuer or (audiences and self._settings.client_id not in audiences):
+            raise PermissionDenied("error validating UserInfo: it is of another provider, or for another client (iss, aud)")
+        return claims
+
+
+def new_deadline() -> float:
+    return asyncio.get_running_loop().time() + TIMEOUT_S
