@@ -300,6 +300,8 @@ def test_the_account_of_an_author_outlives_the_token_and_a_restore(other: Compan
         eventually(lambda read=place: eve["Account"] in read(), 20, "the account is recorded")
     for verb in ("save", "restore"):
         server.cli("snapshot", verb, str(tmp_path / "backup"))
+    old = prepared_version(last_version())
+    subprocess.run([*old.command, "snapshot", "inspect", tmp_path / "backup"], env=old.environment_in(tmp_path), timeout=60, check=True)
     authors = [each["Author"] for each in server.api.get("/v1/kv-history/kept/key").json()["Versions"]]
     assert [(each["Name"], each["Account"]) for each in authors] == [(each["Name"], each["Account"]) for each in (eve, ada)]
 

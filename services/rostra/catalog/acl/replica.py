@@ -21,12 +21,12 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
-from rostra.catalog.acl.copies import COPIED, Copied, for_level_2, for_level_4, missing, to_remove, to_write
+from rostra.catalog.acl.copies import COPIED, for_level_2, for_level_4, missing, to_remove, to_write
 from rostra.catalog.acl.copy_age import CopyAge
 from rostra.catalog.serving.access_control import ReplicaSettings
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import access_key, kind_of
-from rostra.common.model.access import AccessCommand, AccessKind, Replication
+from rostra.common.model.access import AccessCommand, AccessKind, Copied, Replication
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.access_replication import AccessChanges, AccessReplicationClient, changes_from_proto
 from rostra.common.role_clients.streams import milliseconds

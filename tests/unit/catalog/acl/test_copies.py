@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator
 
 import pytest
@@ -236,9 +237,15 @@ async def test_an_older_datacenter_gets_only_names_that_it_can_store(source: Wor
     assert {record.name for record in records if access_key(record) in (P2, T1)} == names
 
 
+OIDC = dict.fromkeys(("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs"), "x")
+
+
 @pytest.mark.parametrize(
     ("record", "level"),
     [
+        (Token("a", account="https://login.example#7"), 5),
+        (AuthMethod("m", "oidc", config=json.dumps(OIDC)), 4),
+        (AuthMethod("m", "oidc", config=json.dumps({**OIDC, "oidcdisableuserinfo": False})), 5),
         (Policy(P1, "web"), 2),
         (Policy(P1, "team/web"), 3),
         (Token(T1, S1, name="n1"), 3),

@@ -81,8 +81,8 @@ const reach = ({ CompleteFromTime }) => t("versions.complete", { time: exactly(D
 
 /** @param {Page} page @param {{Kind: string, AccessorID: string, Name: string, Account?: string}} by */
 function author(page, { Kind, AccessorID, Name, Account }) {
-  const name = h("span", { title: Account }, Name || t("nav.token", { name: AccessorID }));
-  if (Kind === "token") return recordLink(page, { href: to(`acls/tokens/${AccessorID}`) }, name);
+  const name = Name || t("nav.token", { name: AccessorID });
+  if (Kind === "token") return h("span", { title: Account }, recordLink(page, { href: to(`acls/tokens/${AccessorID}`) }, name));
   if (Kind === "anonymous" && !agent.acl) return t("by.request");
   return t(hasWords(`by.kind_${Kind}`) ? `by.kind_${Kind}` : "by.unknown");
 }
