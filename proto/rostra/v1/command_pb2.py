@@ -17,11 +17,12 @@ from rostra.v1 import catalog_pb2 as rostra_dot_v1_dot_catalog__pb2
 from rostra.v1 import common_pb2 as rostra_dot_v1_dot_common__pb2
 from rostra.v1 import keys_pb2 as rostra_dot_v1_dot_keys__pb2
 from rostra.v1 import queries_pb2 as rostra_dot_v1_dot_queries__pb2
+from rostra.v1 import secrets_pb2 as rostra_dot_v1_dot_secrets__pb2
 from rostra.v1 import sessions_pb2 as rostra_dot_v1_dot_sessions__pb2
 from rostra.v1 import snapshot_pb2 as rostra_dot_v1_dot_snapshot__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17rostra/v1/command.proto\x12\trostra.v1\x1a\x13rostra/v1/acl.proto\x1a\x17rostra/v1/catalog.proto\x1a\x16rostra/v1/common.proto\x1a\x14rostra/v1/keys.proto\x1a\x17rostra/v1/queries.proto\x1a\x18rostra/v1/sessions.proto\x1a\x18rostra/v1/snapshot.proto\"\xed\x07\n\x07\x43ommand\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12!\n\x06\x61uthor\x18\x02 \x01(\x0b\x32\x11.rostra.v1.Author\x12+\n\x08register\x18\n \x01(\x0b\x32\x17.rostra.v1.RegistrationH\x00\x12/\n\nderegister\x18\x0b \x01(\x0b\x32\x19.rostra.v1.DeregistrationH\x00\x12(\n\x05group\x18\x0c \x01(\x0b\x32\x17.rostra.v1.CommandGroupH\x00\x12/\n\tautopilot\x18\r \x01(\x0b\x32\x1a.rostra.v1.AutopilotChangeH\x00\x12)\n\x07restore\x18\x0e \x01(\x0b\x32\x16.rostra.v1.RestorePartH\x00\x12\x31\n\ncoordinate\x18\x0f \x01(\x0b\x32\x1b.rostra.v1.CoordinateUpdateH\x00\x12&\n\x03key\x18\x10 \x01(\x0b\x32\x17.rostra.v1.KeyOperationH\x00\x12-\n\x0btransaction\x18\x11 \x01(\x0b\x32\x16.rostra.v1.TransactionH\x00\x12,\n\x0e\x63reate_session\x18\x12 \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12\x34\n\x0f\x64\x65stroy_session\x18\x13 \x01(\x0b\x32\x19.rostra.v1.DestroySessionH\x00\x12*\n\nset_access\x18\x14 \x01(\x0b\x32\x14.rostra.v1.SetAccessH\x00\x12\x30\n\rremove_access\x18\x15 \x01(\x0b\x32\x17.rostra.v1.RemoveAccessH\x00\x12.\n\x0c\x62\x65gin_access\x18\x16 \x01(\x0b\x32\x16.rostra.v1.BeginAccessH\x00\x12\x30\n\rexpire_tokens\x18\x17 \x01(\x0b\x32\x17.rostra.v1.ExpireTokensH\x00\x12(\n\tset_query\x18\x18 \x01(\x0b\x32\x13.rostra.v1.SetQueryH\x00\x12.\n\x0cremove_query\x18\x19 \x01(\x0b\x32\x16.rostra.v1.RemoveQueryH\x00\x12*\n\nadmit_node\x18\x1a \x01(\x0b\x32\x14.rostra.v1.AdmitNodeH\x00\x12,\n\x0bnote_member\x18\x1b \x01(\x0b\x32\x15.rostra.v1.NoteMemberH\x00\x12\x30\n\x0bset_secrets\x18\x1c \x01(\x0b\x32\x19.rostra.v1.ClusterSecretsH\x00\x12+\n\x07history\x18\x1d \x01(\x0b\x32\x18.rostra.v1.HistoryChangeH\x00\x42\x06\n\x04kind\"l\n\x06\x41uthor\x12#\n\x04kind\x18\x01 \x01(\x0e\x32\x15.rostra.v1.AuthorKind\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x02 \x01(\t\x12(\n\x07ordered\x18\x03 \x01(\x0b\x32\x17.rostra.v1.EarlierCheck\"=\n\x0c\x45\x61rlierCheck\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x10\n\x08\x63heck_id\x18\x03 \x01(\t\"4\n\x0c\x43ommandGroup\x12$\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x12.rostra.v1.Command\"\xaf\x02\n\x0bRestorePart\x12\x12\n\nrestore_id\x18\x01 \x01(\x0c\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x0e\n\x06\x66rames\x18\x03 \x01(\x0c\x12\x0c\n\x04last\x18\x04 \x01(\x08\x12\x17\n\x0fhas_coordinates\x18\x05 \x01(\x08\x12\x15\n\rneeds_level_3\x18\x06 \x01(\x08\x12\x15\n\rkeeps_indexes\x18\x07 \x01(\x08\x12\x15\n\rlock_delay_ns\x18\x08 \x01(\x03\x12\x15\n\rneeds_level_4\x18\t \x01(\x08\x12&\n\x05terms\x18\n \x01(\x0b\x32\x17.rostra.v1.RestoreTerms\x12\x11\n\tancestors\x18\x0b \x03(\t\x12\x17\n\x0fhas_key_batches\x18\x0c \x01(\x08\x12\x15\n\rneeds_level_5\x18\r \x01(\x08\"\xae\x01\n\x0cRestoreTerms\x12\x13\n\x0bown_cluster\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x11\n\tancestors\x18\x03 \x03(\t\x12\x11\n\tauthority\x18\x04 \x01(\t\x12\x0e\n\x06\x63\x61ller\x18\x05 \x01(\t\x12\x16\n\x0erevives_tokens\x18\x06 \x01(\x08\x12*\n\x07revived\x18\x07 \x01(\x0b\x32\x19.rostra.v1.RevivedRecords\"\x1c\n\x0e\x44\x65stroySession\x12\n\n\x02id\x18\x01 \x01(\t\"C\n\x08SetQuery\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.rostra.v1.PreparedQuery\x12\x0e\n\x06\x63reate\x18\x02 \x01(\x08\"\x19\n\x0bRemoveQuery\x12\n\n\x02id\x18\x01 \x01(\t\"A\n\tSetAccess\x12$\n\x06record\x18\x01 \x01(\x0b\x32\x14.rostra.v1.AclRecord\x12\x0e\n\x06\x63reate\x18\x02 \x01(\x08\"<\n\x0cRemoveAccess\x12 \n\x04kind\x18\x01 \x01(\x0e\x32\x12.rostra.v1.AclKind\x12\n\n\x02id\x18\x02 \x01(\t\"Z\n\x0b\x42\x65ginAccess\x12\"\n\x05token\x18\x01 \x01(\x0b\x32\x13.rostra.v1.AclToken\x12\x12\n\nconfigured\x18\x02 \x01(\x08\x12\x13\n\x0breset_index\x18\x03 \x01(\x04\"\x0e\n\x0c\x45xpireTokens\"o\n\tAdmitNode\x12\"\n\x05token\x18\x01 \x01(\x0b\x32\x13.rostra.v1.AclToken\x12\x15\n\rinvitation_id\x18\x02 \x01(\t\x12\x16\n\x0ereplaced_index\x18\x03 \x01(\x04\x12\x0f\n\x07\x64\x61te_ns\x18\x07 \x01(\x03\"e\n\nNoteMember\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12,\n\nmembership\x18\x03 \x01(\x0b\x32\x18.rostra.v1.AclMembership\"\xef\x01\n\x0e\x43lusterSecrets\x12\x11\n\tauthority\x18\x01 \x01(\t\x12\x15\n\rauthority_key\x18\x02 \x01(\t\x12\x13\n\x0bgossip_keys\x18\x03 \x03(\x0c\x12\x0e\n\x06\x64omain\x18\x04 \x01(\t\x12\r\n\x05\x65poch\x18\x05 \x01(\x04\x12\x1a\n\x12\x66ormer_authorities\x18\x06 \x03(\t\x12\x0f\n\x07\x62ridges\x18\x07 \x03(\t\x12\x15\n\rtrusts_former\x18\x08 \x01(\x08\x12\x17\n\x0fnext_gossip_key\x18\t \x01(\x0c\x12\x0f\n\x07seal_to\x18\n \x01(\t\x12\x11\n\tancestors\x18\x0b \x03(\t\"y\n\rAccessSecrets\x12*\n\x07secrets\x18\x01 \x01(\x0b\x32\x19.rostra.v1.ClusterSecrets\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x03 \x01(\x04\x12\x10\n\x08since_ns\x18\x04 \x01(\x03\"R\n\x0f\x41\x63\x63\x65ssBootstrap\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x03 \x01(\x04\"x\n\rCommandResult\x12\r\n\x05index\x18\x01 \x01(\x04\x12%\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\x12\x31\n\x0btransaction\x18\x03 \x01(\x0b\x32\x1c.rostra.v1.TransactionResult\"\xbb\x08\n\nStateFrame\x12,\n\x08preamble\x18\x01 \x01(\x0b\x32\x18.rostra.v1.StatePreambleH\x00\x12\x1f\n\x04node\x18\x02 \x01(\x0b\x32\x0f.rostra.v1.NodeH\x00\x12+\n\x07service\x18\x03 \x01(\x0b\x32\x18.rostra.v1.ServiceRecordH\x00\x12!\n\x05\x63heck\x18\x04 \x01(\x0b\x32\x10.rostra.v1.CheckH\x00\x12,\n\x0btopic_index\x18\x05 \x01(\x0b\x32\x15.rostra.v1.TopicIndexH\x00\x12-\n\x06result\x18\x06 \x01(\x0b\x32\x1b.rostra.v1.RememberedResultH\x00\x12*\n\x07trailer\x18\x07 \x01(\x0b\x32\x17.rostra.v1.StateTrailerH\x00\x12\x36\n\tautopilot\x18\x08 \x01(\x0b\x32!.rostra.v1.AutopilotConfigurationH\x00\x12*\n\x06staged\x18\t \x01(\x0b\x32\x18.rostra.v1.StagedRestoreH\x00\x12\"\n\x03key\x18\n \x01(\x0b\x32\x13.rostra.v1.KeyValueH\x00\x12%\n\x07session\x18\x0b \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12*\n\nlock_delay\x18\x0c \x01(\x0b\x32\x14.rostra.v1.LockDelayH\x00\x12.\n\x0ckey_deletion\x18\r \x01(\x0b\x32\x16.rostra.v1.KeyDeletionH\x00\x12&\n\x06policy\x18\x0e \x01(\x0b\x32\x14.rostra.v1.AclPolicyH\x00\x12\"\n\x04role\x18\x0f \x01(\x0b\x32\x12.rostra.v1.AclRoleH\x00\x12/\n\x0b\x61uth_method\x18\x10 \x01(\x0b\x32\x18.rostra.v1.AclAuthMethodH\x00\x12\x31\n\x0c\x62inding_rule\x18\x11 \x01(\x0b\x32\x19.rostra.v1.AclBindingRuleH\x00\x12$\n\x05token\x18\x12 \x01(\x0b\x32\x13.rostra.v1.AclTokenH\x00\x12\x36\n\x10\x61\x63\x63\x65ss_bootstrap\x18\x13 \x01(\x0b\x32\x1a.rostra.v1.AccessBootstrapH\x00\x12)\n\x05query\x18\x14 \x01(\x0b\x32\x18.rostra.v1.PreparedQueryH\x00\x12+\n\x07secrets\x18\x15 \x01(\x0b\x32\x18.rostra.v1.AccessSecretsH\x00\x12\x31\n\x0ehistory_prefix\x18\x16 \x01(\x0b\x32\x17.rostra.v1.PrefixRecordH\x00\x12,\n\x0bpast_change\x18\x17 \x01(\x0b\x32\x15.rostra.v1.PastChangeH\x00\x12(\n\tkey_batch\x18\x18 \x01(\x0b\x32\x13.rostra.v1.KeyBatchH\x00\x42\t\n\x07\x63ontent\"\x8f\x01\n\x08KeyBatch\x12\x0c\n\x04keys\x18\x01 \x03(\x0c\x12\x0e\n\x06values\x18\x02 \x03(\x0c\x12\r\n\x05\x66lags\x18\x03 \x03(\x04\x12\x10\n\x08sessions\x18\x04 \x03(\t\x12\x14\n\x0clock_indexes\x18\x05 \x03(\x04\x12\x16\n\x0e\x63reate_indexes\x18\x06 \x03(\x04\x12\x16\n\x0emodify_indexes\x18\x07 \x03(\x04\"\x97\x01\n\x0cPrefixRecord\x12\x0e\n\x06prefix\x18\x01 \x01(\x0c\x12\x0c\n\x04keep\x18\x02 \x01(\r\x12\x15\n\rcomplete_from\x18\x03 \x01(\x04\x12\x18\n\x10\x63omplete_from_ns\x18\x04 \x01(\x03\x12\x0c\n\x04\x62\x61se\x18\x05 \x01(\x04\x12\x14\n\x0c\x63reate_index\x18\x06 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x07 \x01(\x04\"\x8d\x01\n\nPastChange\x12\r\n\x05place\x18\x01 \x01(\x0c\x12#\n\x06\x62\x65\x66ore\x18\x02 \x01(\x0b\x32\x13.rostra.v1.KeyValue\x12\x10\n\x08is_first\x18\x03 \x01(\x08\x12\x14\n\x0cmodify_index\x18\x04 \x01(\x04\x12#\n\x04made\x18\x05 \x01(\x0b\x32\x15.rostra.v1.KeyVersion\"*\n\tLockDelay\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x10\n\x08until_ns\x18\x02 \x01(\x03\">\n\x0bKeyDeletion\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x13\n\x0bwith_prefix\x18\x02 \x01(\x08\x12\r\n\x05index\x18\x03 \x01(\x04\"\xc1\x01\n\rStatePreamble\x12\x16\n\x0e\x66ormat_version\x18\x01 \x01(\r\x12\x15\n\rapplied_index\x18\x02 \x01(\x04\x12\x14\n\x0c\x61pplied_term\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x03\x12\x17\n\x0f\x66orgotten_floor\x18\x05 \x01(\x04\x12\x18\n\x10keys_restored_at\x18\x06 \x01(\x04\x12\x14\n\x0c\x64\x61te_lead_ns\x18\n \x01(\x12\x12\x11\n\tancestors\x18\x0b \x03(\t\"B\n\rServiceRecord\x12\x0c\n\x04node\x18\x01 \x01(\t\x12#\n\x07service\x18\x02 \x01(\x0b\x32\x12.rostra.v1.Service\"7\n\nTopicIndex\x12\x0c\n\x04kind\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\"a\n\x10RememberedResult\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12(\n\x06result\x18\x02 \x01(\x0b\x32\x18.rostra.v1.CommandResult\x12\x0f\n\x07subject\x18\x03 \x01(\x0c\"^\n\rStagedRestore\x12\x12\n\nrestore_id\x18\x01 \x01(\x0c\x12\x13\n\x0bnext_number\x18\x02 \x01(\r\x12\x13\n\x0b\x66irst_index\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x03\"\x1e\n\x0cStateTrailer\x12\x0e\n\x06\x66rames\x18\x01 \x01(\x04\x42/\n\trostra.v1B\x0c\x43ommandProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17rostra/v1/command.proto\x12\trostra.v1\x1a\x13rostra/v1/acl.proto\x1a\x17rostra/v1/catalog.proto\x1a\x16rostra/v1/common.proto\x1a\x14rostra/v1/keys.proto\x1a\x17rostra/v1/queries.proto\x1a\x17rostra/v1/secrets.proto\x1a\x18rostra/v1/sessions.proto\x1a\x18rostra/v1/snapshot.proto\"\xed\x07\n\x07\x43ommand\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12!\n\x06\x61uthor\x18\x02 \x01(\x0b\x32\x11.rostra.v1.Author\x12+\n\x08register\x18\n \x01(\x0b\x32\x17.rostra.v1.RegistrationH\x00\x12/\n\nderegister\x18\x0b \x01(\x0b\x32\x19.rostra.v1.DeregistrationH\x00\x12(\n\x05group\x18\x0c \x01(\x0b\x32\x17.rostra.v1.CommandGroupH\x00\x12/\n\tautopilot\x18\r \x01(\x0b\x32\x1a.rostra.v1.AutopilotChangeH\x00\x12)\n\x07restore\x18\x0e \x01(\x0b\x32\x16.rostra.v1.RestorePartH\x00\x12\x31\n\ncoordinate\x18\x0f \x01(\x0b\x32\x1b.rostra.v1.CoordinateUpdateH\x00\x12&\n\x03key\x18\x10 \x01(\x0b\x32\x17.rostra.v1.KeyOperationH\x00\x12-\n\x0btransaction\x18\x11 \x01(\x0b\x32\x16.rostra.v1.TransactionH\x00\x12,\n\x0e\x63reate_session\x18\x12 \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12\x34\n\x0f\x64\x65stroy_session\x18\x13 \x01(\x0b\x32\x19.rostra.v1.DestroySessionH\x00\x12*\n\nset_access\x18\x14 \x01(\x0b\x32\x14.rostra.v1.SetAccessH\x00\x12\x30\n\rremove_access\x18\x15 \x01(\x0b\x32\x17.rostra.v1.RemoveAccessH\x00\x12.\n\x0c\x62\x65gin_access\x18\x16 \x01(\x0b\x32\x16.rostra.v1.BeginAccessH\x00\x12\x30\n\rexpire_tokens\x18\x17 \x01(\x0b\x32\x17.rostra.v1.ExpireTokensH\x00\x12(\n\tset_query\x18\x18 \x01(\x0b\x32\x13.rostra.v1.SetQueryH\x00\x12.\n\x0cremove_query\x18\x19 \x01(\x0b\x32\x16.rostra.v1.RemoveQueryH\x00\x12*\n\nadmit_node\x18\x1a \x01(\x0b\x32\x14.rostra.v1.AdmitNodeH\x00\x12,\n\x0bnote_member\x18\x1b \x01(\x0b\x32\x15.rostra.v1.NoteMemberH\x00\x12\x30\n\x0bset_secrets\x18\x1c \x01(\x0b\x32\x19.rostra.v1.ClusterSecretsH\x00\x12+\n\x07history\x18\x1d \x01(\x0b\x32\x18.rostra.v1.HistoryChangeH\x00\x42\x06\n\x04kind\"l\n\x06\x41uthor\x12#\n\x04kind\x18\x01 \x01(\x0e\x32\x15.rostra.v1.AuthorKind\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x02 \x01(\t\x12(\n\x07ordered\x18\x03 \x01(\x0b\x32\x17.rostra.v1.EarlierCheck\"=\n\x0c\x45\x61rlierCheck\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x10\n\x08\x63heck_id\x18\x03 \x01(\t\"4\n\x0c\x43ommandGroup\x12$\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x12.rostra.v1.Command\"\xaf\x02\n\x0bRestorePart\x12\x12\n\nrestore_id\x18\x01 \x01(\x0c\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x0e\n\x06\x66rames\x18\x03 \x01(\x0c\x12\x0c\n\x04last\x18\x04 \x01(\x08\x12\x17\n\x0fhas_coordinates\x18\x05 \x01(\x08\x12\x15\n\rneeds_level_3\x18\x06 \x01(\x08\x12\x15\n\rkeeps_indexes\x18\x07 \x01(\x08\x12\x15\n\rlock_delay_ns\x18\x08 \x01(\x03\x12\x15\n\rneeds_level_4\x18\t \x01(\x08\x12&\n\x05terms\x18\n \x01(\x0b\x32\x17.rostra.v1.RestoreTerms\x12\x11\n\tancestors\x18\x0b \x03(\t\x12\x17\n\x0fhas_key_batches\x18\x0c \x01(\x08\x12\x15\n\rneeds_level_5\x18\r \x01(\x08\"\xae\x01\n\x0cRestoreTerms\x12\x13\n\x0bown_cluster\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x11\n\tancestors\x18\x03 \x03(\t\x12\x11\n\tauthority\x18\x04 \x01(\t\x12\x0e\n\x06\x63\x61ller\x18\x05 \x01(\t\x12\x16\n\x0erevives_tokens\x18\x06 \x01(\x08\x12*\n\x07revived\x18\x07 \x01(\x0b\x32\x19.rostra.v1.RevivedRecords\"\x1c\n\x0e\x44\x65stroySession\x12\n\n\x02id\x18\x01 \x01(\t\"C\n\x08SetQuery\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.rostra.v1.PreparedQuery\x12\x0e\n\x06\x63reate\x18\x02 \x01(\x08\"\x19\n\x0bRemoveQuery\x12\n\n\x02id\x18\x01 \x01(\t\"A\n\tSetAccess\x12$\n\x06record\x18\x01 \x01(\x0b\x32\x14.rostra.v1.AclRecord\x12\x0e\n\x06\x63reate\x18\x02 \x01(\x08\"<\n\x0cRemoveAccess\x12 \n\x04kind\x18\x01 \x01(\x0e\x32\x12.rostra.v1.AclKind\x12\n\n\x02id\x18\x02 \x01(\t\"Z\n\x0b\x42\x65ginAccess\x12\"\n\x05token\x18\x01 \x01(\x0b\x32\x13.rostra.v1.AclToken\x12\x12\n\nconfigured\x18\x02 \x01(\x08\x12\x13\n\x0breset_index\x18\x03 \x01(\x04\"\x0e\n\x0c\x45xpireTokens\"o\n\tAdmitNode\x12\"\n\x05token\x18\x01 \x01(\x0b\x32\x13.rostra.v1.AclToken\x12\x15\n\rinvitation_id\x18\x02 \x01(\t\x12\x16\n\x0ereplaced_index\x18\x03 \x01(\x04\x12\x0f\n\x07\x64\x61te_ns\x18\x07 \x01(\x03\"e\n\nNoteMember\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12,\n\nmembership\x18\x03 \x01(\x0b\x32\x18.rostra.v1.AclMembership\"\xef\x01\n\x0e\x43lusterSecrets\x12\x11\n\tauthority\x18\x01 \x01(\t\x12\x15\n\rauthority_key\x18\x02 \x01(\t\x12\x13\n\x0bgossip_keys\x18\x03 \x03(\x0c\x12\x0e\n\x06\x64omain\x18\x04 \x01(\t\x12\r\n\x05\x65poch\x18\x05 \x01(\x04\x12\x1a\n\x12\x66ormer_authorities\x18\x06 \x03(\t\x12\x0f\n\x07\x62ridges\x18\x07 \x03(\t\x12\x15\n\rtrusts_former\x18\x08 \x01(\x08\x12\x17\n\x0fnext_gossip_key\x18\t \x01(\x0c\x12\x0f\n\x07seal_to\x18\n \x01(\t\x12\x11\n\tancestors\x18\x0b \x03(\t\"\xa0\x01\n\rAccessSecrets\x12*\n\x07secrets\x18\x01 \x01(\x0b\x32\x19.rostra.v1.ClusterSecrets\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x03 \x01(\x04\x12\x10\n\x08since_ns\x18\x04 \x01(\x03\x12%\n\x05\x64\x61tes\x18\x05 \x01(\x0b\x32\x16.rostra.v1.SecretDates\"R\n\x0f\x41\x63\x63\x65ssBootstrap\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x03 \x01(\x04\"x\n\rCommandResult\x12\r\n\x05index\x18\x01 \x01(\x04\x12%\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\x12\x31\n\x0btransaction\x18\x03 \x01(\x0b\x32\x1c.rostra.v1.TransactionResult\"\xbb\x08\n\nStateFrame\x12,\n\x08preamble\x18\x01 \x01(\x0b\x32\x18.rostra.v1.StatePreambleH\x00\x12\x1f\n\x04node\x18\x02 \x01(\x0b\x32\x0f.rostra.v1.NodeH\x00\x12+\n\x07service\x18\x03 \x01(\x0b\x32\x18.rostra.v1.ServiceRecordH\x00\x12!\n\x05\x63heck\x18\x04 \x01(\x0b\x32\x10.rostra.v1.CheckH\x00\x12,\n\x0btopic_index\x18\x05 \x01(\x0b\x32\x15.rostra.v1.TopicIndexH\x00\x12-\n\x06result\x18\x06 \x01(\x0b\x32\x1b.rostra.v1.RememberedResultH\x00\x12*\n\x07trailer\x18\x07 \x01(\x0b\x32\x17.rostra.v1.StateTrailerH\x00\x12\x36\n\tautopilot\x18\x08 \x01(\x0b\x32!.rostra.v1.AutopilotConfigurationH\x00\x12*\n\x06staged\x18\t \x01(\x0b\x32\x18.rostra.v1.StagedRestoreH\x00\x12\"\n\x03key\x18\n \x01(\x0b\x32\x13.rostra.v1.KeyValueH\x00\x12%\n\x07session\x18\x0b \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12*\n\nlock_delay\x18\x0c \x01(\x0b\x32\x14.rostra.v1.LockDelayH\x00\x12.\n\x0ckey_deletion\x18\r \x01(\x0b\x32\x16.rostra.v1.KeyDeletionH\x00\x12&\n\x06policy\x18\x0e \x01(\x0b\x32\x14.rostra.v1.AclPolicyH\x00\x12\"\n\x04role\x18\x0f \x01(\x0b\x32\x12.rostra.v1.AclRoleH\x00\x12/\n\x0b\x61uth_method\x18\x10 \x01(\x0b\x32\x18.rostra.v1.AclAuthMethodH\x00\x12\x31\n\x0c\x62inding_rule\x18\x11 \x01(\x0b\x32\x19.rostra.v1.AclBindingRuleH\x00\x12$\n\x05token\x18\x12 \x01(\x0b\x32\x13.rostra.v1.AclTokenH\x00\x12\x36\n\x10\x61\x63\x63\x65ss_bootstrap\x18\x13 \x01(\x0b\x32\x1a.rostra.v1.AccessBootstrapH\x00\x12)\n\x05query\x18\x14 \x01(\x0b\x32\x18.rostra.v1.PreparedQueryH\x00\x12+\n\x07secrets\x18\x15 \x01(\x0b\x32\x18.rostra.v1.AccessSecretsH\x00\x12\x31\n\x0ehistory_prefix\x18\x16 \x01(\x0b\x32\x17.rostra.v1.PrefixRecordH\x00\x12,\n\x0bpast_change\x18\x17 \x01(\x0b\x32\x15.rostra.v1.PastChangeH\x00\x12(\n\tkey_batch\x18\x18 \x01(\x0b\x32\x13.rostra.v1.KeyBatchH\x00\x42\t\n\x07\x63ontent\"\x8f\x01\n\x08KeyBatch\x12\x0c\n\x04keys\x18\x01 \x03(\x0c\x12\x0e\n\x06values\x18\x02 \x03(\x0c\x12\r\n\x05\x66lags\x18\x03 \x03(\x04\x12\x10\n\x08sessions\x18\x04 \x03(\t\x12\x14\n\x0clock_indexes\x18\x05 \x03(\x04\x12\x16\n\x0e\x63reate_indexes\x18\x06 \x03(\x04\x12\x16\n\x0emodify_indexes\x18\x07 \x03(\x04\"\x97\x01\n\x0cPrefixRecord\x12\x0e\n\x06prefix\x18\x01 \x01(\x0c\x12\x0c\n\x04keep\x18\x02 \x01(\r\x12\x15\n\rcomplete_from\x18\x03 \x01(\x04\x12\x18\n\x10\x63omplete_from_ns\x18\x04 \x01(\x03\x12\x0c\n\x04\x62\x61se\x18\x05 \x01(\x04\x12\x14\n\x0c\x63reate_index\x18\x06 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x07 \x01(\x04\"\x8d\x01\n\nPastChange\x12\r\n\x05place\x18\x01 \x01(\x0c\x12#\n\x06\x62\x65\x66ore\x18\x02 \x01(\x0b\x32\x13.rostra.v1.KeyValue\x12\x10\n\x08is_first\x18\x03 \x01(\x08\x12\x14\n\x0cmodify_index\x18\x04 \x01(\x04\x12#\n\x04made\x18\x05 \x01(\x0b\x32\x15.rostra.v1.KeyVersion\"*\n\tLockDelay\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x10\n\x08until_ns\x18\x02 \x01(\x03\">\n\x0bKeyDeletion\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x13\n\x0bwith_prefix\x18\x02 \x01(\x08\x12\r\n\x05index\x18\x03 \x01(\x04\"\xc1\x01\n\rStatePreamble\x12\x16\n\x0e\x66ormat_version\x18\x01 \x01(\r\x12\x15\n\rapplied_index\x18\x02 \x01(\x04\x12\x14\n\x0c\x61pplied_term\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x03\x12\x17\n\x0f\x66orgotten_floor\x18\x05 \x01(\x04\x12\x18\n\x10keys_restored_at\x18\x06 \x01(\x04\x12\x14\n\x0c\x64\x61te_lead_ns\x18\n \x01(\x12\x12\x11\n\tancestors\x18\x0b \x03(\t\"B\n\rServiceRecord\x12\x0c\n\x04node\x18\x01 \x01(\t\x12#\n\x07service\x18\x02 \x01(\x0b\x32\x12.rostra.v1.Service\"7\n\nTopicIndex\x12\x0c\n\x04kind\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\"a\n\x10RememberedResult\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12(\n\x06result\x18\x02 \x01(\x0b\x32\x18.rostra.v1.CommandResult\x12\x0f\n\x07subject\x18\x03 \x01(\x0c\"^\n\rStagedRestore\x12\x12\n\nrestore_id\x18\x01 \x01(\x0c\x12\x13\n\x0bnext_number\x18\x02 \x01(\r\x12\x13\n\x0b\x66irst_index\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x03\"\x1e\n\x0cStateTrailer\x12\x0e\n\x06\x66rames\x18\x01 \x01(\x04\x42/\n\trostra.v1B\x0c\x43ommandProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -29,66 +30,66 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'rostra.v1.command_pb2', _gl
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\trostra.v1B\014CommandProtoP\001Z\022rostra/v1;rostrav1'
-  _globals['_COMMAND']._serialized_start=208
-  _globals['_COMMAND']._serialized_end=1213
-  _globals['_AUTHOR']._serialized_start=1215
-  _globals['_AUTHOR']._serialized_end=1323
-  _globals['_EARLIERCHECK']._serialized_start=1325
-  _globals['_EARLIERCHECK']._serialized_end=1386
-  _globals['_COMMANDGROUP']._serialized_start=1388
-  _globals['_COMMANDGROUP']._serialized_end=1440
-  _globals['_RESTOREPART']._serialized_start=1443
-  _globals['_RESTOREPART']._serialized_end=1746
-  _globals['_RESTORETERMS']._serialized_start=1749
-  _globals['_RESTORETERMS']._serialized_end=1923
-  _globals['_DESTROYSESSION']._serialized_start=1925
-  _globals['_DESTROYSESSION']._serialized_end=1953
-  _globals['_SETQUERY']._serialized_start=1955
-  _globals['_SETQUERY']._serialized_end=2022
-  _globals['_REMOVEQUERY']._serialized_start=2024
-  _globals['_REMOVEQUERY']._serialized_end=2049
-  _globals['_SETACCESS']._serialized_start=2051
-  _globals['_SETACCESS']._serialized_end=2116
-  _globals['_REMOVEACCESS']._serialized_start=2118
-  _globals['_REMOVEACCESS']._serialized_end=2178
-  _globals['_BEGINACCESS']._serialized_start=2180
-  _globals['_BEGINACCESS']._serialized_end=2270
-  _globals['_EXPIRETOKENS']._serialized_start=2272
-  _globals['_EXPIRETOKENS']._serialized_end=2286
-  _globals['_ADMITNODE']._serialized_start=2288
-  _globals['_ADMITNODE']._serialized_end=2399
-  _globals['_NOTEMEMBER']._serialized_start=2401
-  _globals['_NOTEMEMBER']._serialized_end=2502
-  _globals['_CLUSTERSECRETS']._serialized_start=2505
-  _globals['_CLUSTERSECRETS']._serialized_end=2744
-  _globals['_ACCESSSECRETS']._serialized_start=2746
-  _globals['_ACCESSSECRETS']._serialized_end=2867
-  _globals['_ACCESSBOOTSTRAP']._serialized_start=2869
-  _globals['_ACCESSBOOTSTRAP']._serialized_end=2951
-  _globals['_COMMANDRESULT']._serialized_start=2953
-  _globals['_COMMANDRESULT']._serialized_end=3073
-  _globals['_STATEFRAME']._serialized_start=3076
-  _globals['_STATEFRAME']._serialized_end=4159
-  _globals['_KEYBATCH']._serialized_start=4162
-  _globals['_KEYBATCH']._serialized_end=4305
-  _globals['_PREFIXRECORD']._serialized_start=4308
-  _globals['_PREFIXRECORD']._serialized_end=4459
-  _globals['_PASTCHANGE']._serialized_start=4462
-  _globals['_PASTCHANGE']._serialized_end=4603
-  _globals['_LOCKDELAY']._serialized_start=4605
-  _globals['_LOCKDELAY']._serialized_end=4647
-  _globals['_KEYDELETION']._serialized_start=4649
-  _globals['_KEYDELETION']._serialized_end=4711
-  _globals['_STATEPREAMBLE']._serialized_start=4714
-  _globals['_STATEPREAMBLE']._serialized_end=4907
-  _globals['_SERVICERECORD']._serialized_start=4909
-  _globals['_SERVICERECORD']._serialized_end=4975
-  _globals['_TOPICINDEX']._serialized_start=4977
-  _globals['_TOPICINDEX']._serialized_end=5032
-  _globals['_REMEMBEREDRESULT']._serialized_start=5034
-  _globals['_REMEMBEREDRESULT']._serialized_end=5131
-  _globals['_STAGEDRESTORE']._serialized_start=5133
-  _globals['_STAGEDRESTORE']._serialized_end=5227
-  _globals['_STATETRAILER']._serialized_start=5229
-  _globals['_STATETRAILER']._serialized_end=5259
+  _globals['_COMMAND']._serialized_start=233
+  _globals['_COMMAND']._serialized_end=1238
+  _globals['_AUTHOR']._serialized_start=1240
+  _globals['_AUTHOR']._serialized_end=1348
+  _globals['_EARLIERCHECK']._serialized_start=1350
+  _globals['_EARLIERCHECK']._serialized_end=1411
+  _globals['_COMMANDGROUP']._serialized_start=1413
+  _globals['_COMMANDGROUP']._serialized_end=1465
+  _globals['_RESTOREPART']._serialized_start=1468
+  _globals['_RESTOREPART']._serialized_end=1771
+  _globals['_RESTORETERMS']._serialized_start=1774
+  _globals['_RESTORETERMS']._serialized_end=1948
+  _globals['_DESTROYSESSION']._serialized_start=1950
+  _globals['_DESTROYSESSION']._serialized_end=1978
+  _globals['_SETQUERY']._serialized_start=1980
+  _globals['_SETQUERY']._serialized_end=2047
+  _globals['_REMOVEQUERY']._serialized_start=2049
+  _globals['_REMOVEQUERY']._serialized_end=2074
+  _globals['_SETACCESS']._serialized_start=2076
+  _globals['_SETACCESS']._serialized_end=2141
+  _globals['_REMOVEACCESS']._serialized_start=2143
+  _globals['_REMOVEACCESS']._serialized_end=2203
+  _globals['_BEGINACCESS']._serialized_start=2205
+  _globals['_BEGINACCESS']._serialized_end=2295
+  _globals['_EXPIRETOKENS']._serialized_start=2297
+  _globals['_EXPIRETOKENS']._serialized_end=2311
+  _globals['_ADMITNODE']._serialized_start=2313
+  _globals['_ADMITNODE']._serialized_end=2424
+  _globals['_NOTEMEMBER']._serialized_start=2426
+  _globals['_NOTEMEMBER']._serialized_end=2527
+  _globals['_CLUSTERSECRETS']._serialized_start=2530
+  _globals['_CLUSTERSECRETS']._serialized_end=2769
+  _globals['_ACCESSSECRETS']._serialized_start=2772
+  _globals['_ACCESSSECRETS']._serialized_end=2932
+  _globals['_ACCESSBOOTSTRAP']._serialized_start=2934
+  _globals['_ACCESSBOOTSTRAP']._serialized_end=3016
+  _globals['_COMMANDRESULT']._serialized_start=3018
+  _globals['_COMMANDRESULT']._serialized_end=3138
+  _globals['_STATEFRAME']._serialized_start=3141
+  _globals['_STATEFRAME']._serialized_end=4224
+  _globals['_KEYBATCH']._serialized_start=4227
+  _globals['_KEYBATCH']._serialized_end=4370
+  _globals['_PREFIXRECORD']._serialized_start=4373
+  _globals['_PREFIXRECORD']._serialized_end=4524
+  _globals['_PASTCHANGE']._serialized_start=4527
+  _globals['_PASTCHANGE']._serialized_end=4668
+  _globals['_LOCKDELAY']._serialized_start=4670
+  _globals['_LOCKDELAY']._serialized_end=4712
+  _globals['_KEYDELETION']._serialized_start=4714
+  _globals['_KEYDELETION']._serialized_end=4776
+  _globals['_STATEPREAMBLE']._serialized_start=4779
+  _globals['_STATEPREAMBLE']._serialized_end=4972
+  _globals['_SERVICERECORD']._serialized_start=4974
+  _globals['_SERVICERECORD']._serialized_end=5040
+  _globals['_TOPICINDEX']._serialized_start=5042
+  _globals['_TOPICINDEX']._serialized_end=5097
+  _globals['_REMEMBEREDRESULT']._serialized_start=5099
+  _globals['_REMEMBEREDRESULT']._serialized_end=5196
+  _globals['_STAGEDRESTORE']._serialized_start=5198
+  _globals['_STAGEDRESTORE']._serialized_end=5292
+  _globals['_STATETRAILER']._serialized_start=5294
+  _globals['_STATETRAILER']._serialized_end=5324
 # @@protoc_insertion_point(module_scope)

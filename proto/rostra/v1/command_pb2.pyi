@@ -14,6 +14,7 @@ from rostra.v1 import catalog_pb2 as _catalog_pb2
 from rostra.v1 import common_pb2 as _common_pb2
 from rostra.v1 import keys_pb2 as _keys_pb2
 from rostra.v1 import queries_pb2 as _queries_pb2
+from rostra.v1 import secrets_pb2 as _secrets_pb2
 from rostra.v1 import sessions_pb2 as _sessions_pb2
 from rostra.v1 import snapshot_pb2 as _snapshot_pb2
 import builtins as _builtins
@@ -712,6 +713,7 @@ class AccessSecrets(_message.Message):
     CREATE_INDEX_FIELD_NUMBER: _builtins.int
     MODIFY_INDEX_FIELD_NUMBER: _builtins.int
     SINCE_NS_FIELD_NUMBER: _builtins.int
+    DATES_FIELD_NUMBER: _builtins.int
     create_index: _builtins.int
     """Log index of the first ones."""
     modify_index: _builtins.int
@@ -722,6 +724,10 @@ class AccessSecrets(_message.Message):
     def secrets(self) -> Global___ClusterSecrets:
         """The secrets."""
 
+    @_builtins.property
+    def dates(self) -> _secrets_pb2.SecretDates:
+        """Only shown to people, so it has no level. Version 0.4 drops it."""
+
     def __init__(
         self,
         *,
@@ -729,10 +735,11 @@ class AccessSecrets(_message.Message):
         create_index: _builtins.int = ...,
         modify_index: _builtins.int = ...,
         since_ns: _builtins.int = ...,
+        dates: _secrets_pb2.SecretDates | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["secrets", b"secrets"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["dates", b"dates", "secrets", b"secrets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_index", b"create_index", "modify_index", b"modify_index", "secrets", b"secrets", "since_ns", b"since_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_index", b"create_index", "dates", b"dates", "modify_index", b"modify_index", "secrets", b"secrets", "since_ns", b"since_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

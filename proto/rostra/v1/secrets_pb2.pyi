@@ -107,6 +107,8 @@ class SavingServer(_message.Message):
     IS_FAILING_FIELD_NUMBER: _builtins.int
     IS_OLDER_FIELD_NUMBER: _builtins.int
     OWN_KEY_FIELD_NUMBER: _builtins.int
+    SAVED_NS_FIELD_NUMBER: _builtins.int
+    SEALED_TO_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name of the node."""
     saves: _builtins.bool
@@ -119,6 +121,10 @@ class SavingServer(_message.Message):
     """Whether it has version 0.4, which saves only by the clock. Then is_current and own_key are unknown."""
     own_key: _builtins.str
     """The last 8 characters of its setting backup.seal_to, or "off"; empty: it follows the key of the cluster."""
+    saved_ns: _builtins.int
+    """The date of its newest backup, in nanoseconds since 1970; 0: none is known."""
+    sealed_to: _builtins.str
+    """The public key to which that backup is sealed; empty: it is plain, or, without is_current, the key may be unknown."""
     def __init__(
         self,
         *,
@@ -128,14 +134,50 @@ class SavingServer(_message.Message):
         is_failing: _builtins.bool = ...,
         is_older: _builtins.bool = ...,
         own_key: _builtins.str = ...,
+        saved_ns: _builtins.int = ...,
+        sealed_to: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_current", b"is_current", "is_failing", b"is_failing", "is_older", b"is_older", "name", b"name", "own_key", b"own_key", "saves", b"saves"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_current", b"is_current", "is_failing", b"is_failing", "is_older", b"is_older", "name", b"name", "own_key", b"own_key", "saved_ns", b"saved_ns", "saves", b"saves", "sealed_to", b"sealed_to"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SavingServer: _TypeAlias = SavingServer  # noqa: Y015
+
+@_typing.final
+class SecretDates(_message.Message):
+    """SecretDates says when the secrets came into use, in nanoseconds since 1970."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FIRST_NS_FIELD_NUMBER: _builtins.int
+    GOSSIP_KEY_NS_FIELD_NUMBER: _builtins.int
+    AUTHORITY_NS_FIELD_NUMBER: _builtins.int
+    BACKUP_KEY_NS_FIELD_NUMBER: _builtins.int
+    first_ns: _builtins.int
+    """When the log got its first secrets, which may have been older; 0: unknown."""
+    gossip_key_ns: _builtins.int
+    """The last change of the primary gossip key; 0: none since first_ns."""
+    authority_ns: _builtins.int
+    """The last change of the authority; 0: none since first_ns."""
+    backup_key_ns: _builtins.int
+    """The last change of the backup key; 0: none since first_ns."""
+    def __init__(
+        self,
+        *,
+        first_ns: _builtins.int = ...,
+        gossip_key_ns: _builtins.int = ...,
+        authority_ns: _builtins.int = ...,
+        backup_key_ns: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority_ns", b"authority_ns", "backup_key_ns", b"backup_key_ns", "first_ns", b"first_ns", "gossip_key_ns", b"gossip_key_ns"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SecretDates: _TypeAlias = SecretDates  # noqa: Y015
 
 @_typing.final
 class SecretsStatus(_message.Message):
@@ -152,6 +194,7 @@ class SecretsStatus(_message.Message):
     FOLLOWERS_FIELD_NUMBER: _builtins.int
     BACKUP_KEY_FIELD_NUMBER: _builtins.int
     SAVING_SERVERS_FIELD_NUMBER: _builtins.int
+    DATES_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """Counts the steps. 0: the log has no secrets, and only refusal is set."""
     refusal: _builtins.str
@@ -176,6 +219,10 @@ class SecretsStatus(_message.Message):
     def saving_servers(self) -> _containers.RepeatedCompositeFieldContainer[Global___SavingServer]:
         """In order of name."""
 
+    @_builtins.property
+    def dates(self) -> Global___SecretDates:
+        """Absent if the leader has version 0.4."""
+
     def __init__(
         self,
         *,
@@ -188,10 +235,11 @@ class SecretsStatus(_message.Message):
         followers: _abc.Iterable[Global___SecretsFollower] | None = ...,
         backup_key: _builtins.str | None = ...,
         saving_servers: _abc.Iterable[Global___SavingServer] | None = ...,
+        dates: Global___SecretDates | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_key", b"_backup_key", "backup_key", b"backup_key"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_key", b"_backup_key", "backup_key", b"backup_key", "dates", b"dates"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_key", b"_backup_key", "authority", b"authority", "authority_step", b"authority_step", "backup_key", b"backup_key", "epoch", b"epoch", "followers", b"followers", "gossip_keys", b"gossip_keys", "gossip_step", b"gossip_step", "refusal", b"refusal", "saving_servers", b"saving_servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_key", b"_backup_key", "authority", b"authority", "authority_step", b"authority_step", "backup_key", b"backup_key", "dates", b"dates", "epoch", b"epoch", "followers", b"followers", "gossip_keys", b"gossip_keys", "gossip_step", b"gossip_step", "refusal", b"refusal", "saving_servers", b"saving_servers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__backup_key: _TypeAlias = _typing.Literal["backup_key"]  # noqa: Y015
     _WhichOneofArgType__backup_key: _TypeAlias = _typing.Literal["_backup_key", b"_backup_key"]  # noqa: Y015

@@ -26,6 +26,8 @@ def saving_servers(living: Iterable[Member], mark: str) -> list[SavingServer]:
                 is_failing=report is not None and report.is_failing,
                 is_older=saves_only_by_clock(server.tags),
                 own_key=server.tags.get(SEAL_TAG, ""),
+                saved_ns=min((report.last_s or 0) * 10**9, 2**63 - 1) if report else 0,
+                sealed_to=report.sealed_to if report else "",
             )
         )
     return found

@@ -36,4 +36,4 @@ def changes_left(invitation: Token, secrets: Heritage) -> int:
 def replacement(old: Token, new: Token) -> AdmitNode:
     """Replaces a token in one entry of the log, unless it has changed meanwhile. ``SetAccess`` has no such condition, and cannot change
     a secret."""
-    return AdmitNode(new, "", old.modify_index, old.create_time_ns)
+    return AdmitNode(new, "", old.modify_index, new.create_time_ns)

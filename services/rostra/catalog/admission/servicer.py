@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import time
 from typing import Any, Final
 
 from msgspec.structs import asdict, replace
@@ -25,7 +26,7 @@ from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
-from rostra.catalog.store.access_tables import member_name
+from rostra.catalog.store.access_tables import ONLY, member_name
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_TOKEN, RESERVED, Token
@@ -165,7 +166,8 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
             old = self._management_token(caller)
             if not is_uuid(request.secret_id) or request.secret_id.startswith(RESERVED) or self._access.is_secret(request.secret_id):
                 raise BadRequest("SecretID: expected a new, random UUID", field="SecretID")
-            index = await self._commands.write(replacement(old, replace(old, secret_id=request.secret_id, invitation=None)))
+            new = replace(old, secret_id=request.secret_id, invitation=None, create_time_ns=time.time_ns())
+            index = await self._commands.write(replacement(old, new))
             recording.outcome = CommandOutcome(index)
         return secrets_pb2.ReplaceManagementSecretResponse(index=index)
 
@@ -227,6 +229,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
             return secrets_pb2.SecretsStatus(refusal=str(error))
         followers = await keeper.followers()
         _, secrets = self._secrets()
+        record = self._state.store.access.secrets.get(ONLY)
         return secrets_pb2.SecretsStatus(
             epoch=secrets.epoch,
             gossip_keys=secrets.gossip_keys if caller.allows(Resource.KEYRING, Level.READ) else (),
@@ -236,4 +239,5 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
             followers=[secrets_pb2.SecretsFollower(**asdict(each)) for each in followers],
             backup_key=secrets.seal_to,
             saving_servers=[secrets_pb2.SavingServer(**asdict(each)) for each in self._saving_servers()],
+            dates=secrets_pb2.SecretDates(**asdict(record.dates)) if record else None,
         )

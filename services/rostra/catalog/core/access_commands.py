@@ -35,7 +35,7 @@ from rostra.common.model.access import (
     Token,
     digest,
 )
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import Heritage, SecretDates
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
 
 R = TypeVar("R", Policy, Role, Token, AuthMethod, BindingRule, Bootstrap, Secrets)
@@ -201,7 +201,8 @@ def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
     if old is not None and command.heritage.epoch != old.heritage.epoch + 1:
         raise Conflict("the secrets of the cluster have just been changed")
     heritage = command.heritage if old is None else with_ancestors(command.heritage, old.heritage.ancestors)
-    store.access.secrets.set(ONLY, _at(moment, Secrets(heritage, since_ns=old.since_ns if old else moment.time_ns), old))
+    dates = SecretDates(first_ns=moment.date_ns) if old is None else old.dates.after_change(old.heritage, heritage, moment.date_ns)
+    store.access.secrets.set(ONLY, _at(moment, Secrets(heritage, since_ns=old.since_ns if old else moment.time_ns, dates=dates), old))
 
 
 def with_ancestors(heritage: Heritage, clusters: Iterable[str]) -> Heritage:

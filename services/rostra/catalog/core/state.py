@@ -10,11 +10,11 @@ then on, and nothing would report it. Therefore:
 - The text of a refusal is part of the state, because outcomes are remembered and go into snapshots. This includes the refusals of
   ``command_from_proto``.
 
-Two fields are exceptions. ``Check.status_since_ns`` has no level, although the released version does not know it, so catalogs may differ in
+Few fields are exceptions. ``Check.status_since_ns`` has no level, although the released version does not know it, so catalogs may differ in
 it after an upgrade. This is safe as long as it is only shown to people: no decision, comparison or size may depend on it. Therefore it is
 not in commands, results and topics, but only in snapshots and backups (``record_types``), where an older version skips it. The
-same holds for the date of the log (``Moment.date_ns``), of which it is made. The subject of a remembered outcome (``request_ids``) is only
-in snapshots too. It decides who is told the outcome, never what is applied.
+same holds for the date of the log (``Moment.date_ns``), of which it is made, and for ``Secrets.dates``. The subject of a remembered
+outcome (``request_ids``) is only in snapshots too. It decides who is told the outcome, never what is applied.
 
 Apply is total and deterministic: every command has a result, and a refused command changes nothing. The rule holds for all modules that
 apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions``,

@@ -74,7 +74,7 @@ def run_status(arguments: Sequence[str]) -> None:
         "rotate status",
         """
         Shows whether the gossip key or the authority is being changed, and which nodes the change waits for. Also shows the backup key,
-        and whether the backups have the present members and secrets.
+        whether the backups have the present members and secrets, and when each secret was last changed.
         """,
     )
     add_http_flags(parser)
@@ -97,6 +97,9 @@ def run_status(arguments: Sequence[str]) -> None:
         own = _names([each["Node"] for each in backups["Servers"] if each["OwnKey"]])
         print_line(f"Backup key: {backups['Key'] or 'none'}" + (f". The setting backup.seal_to comes before it on {own}." if own else ""))
         print_line(f"Backups: {_backup_progress(status)[1]}")
+    if dates := status.get("Dates"):
+        for field, name in (("GossipKey", "gossip key"), ("Authority", "authority"), ("BackupKey", "backup key")):
+            print_line(f"Last change of the {name}: {_last_change(dates[field], dates['First'])}")
 
 
 def change(api: Api, what: Secret) -> None:
@@ -192,6 +195,12 @@ def _next_status(api: Api, status: Mapping[str, Any]) -> Mapping[str, Any]:
 def _status(api: Api) -> Mapping[str, Any]:
     status: Mapping[str, Any] = api.get(PATH, "reading the state of the secrets", dict)
     return status
+
+
+def _last_change(changed: str | None, first: str | None) -> str:
+    if not (date := changed or first):
+        return "unknown"
+    return f"{'' if changed else 'none since '}{date[:10]} {date[11:16]} UTC"
 
 
 def _is_over(status: Mapping[str, Any], what: str) -> bool:

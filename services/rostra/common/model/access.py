@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import Heritage, SecretDates
 
 RESERVED: Final = "00000000-0000-0000-0000-0000000000"
 """IDs with this prefix belong to the built-in records."""
@@ -242,6 +242,7 @@ class Secrets(Struct, frozen=True):
     create_index: int = 0
     modify_index: int = 0
     since_ns: int = 0
+    dates: SecretDates = SecretDates()
 
 
 class SetAccess(Struct, frozen=True):

@@ -72,6 +72,24 @@ class Heritage(Struct, frozen=True, rename="pascal", omit_defaults=True):
         return "Heritage()"
 
 
+class SecretDates(Struct, frozen=True):
+    """When the secrets came into use. The fields are described in secrets.proto. No decision may depend on them."""
+
+    first_ns: int = 0
+    gossip_key_ns: int = 0
+    authority_ns: int = 0
+    backup_key_ns: int = 0
+
+    def after_change(self, old: Heritage, new: Heritage, date_ns: int) -> SecretDates:
+        """Gives this date to each secret that differs."""
+        return SecretDates(
+            first_ns=self.first_ns,
+            gossip_key_ns=self.gossip_key_ns if new.gossip_keys[:1] == old.gossip_keys[:1] else date_ns,
+            authority_ns=self.authority_ns if new.authority == old.authority else date_ns,
+            backup_key_ns=self.backup_key_ns if new.seal_to == old.seal_to else date_ns,
+        )
+
+
 def fingerprint_of(authority: str) -> bytes:
     """The SHA-256 of one certificate in PEM, as in an invitation."""
     return hashlib.sha256(base64.b64decode(authority.split("-----")[2])).digest()

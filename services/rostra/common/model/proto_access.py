@@ -34,9 +34,9 @@ from rostra.common.model.access import (
     Token,
     TokenGrants,
 )
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import Heritage, SecretDates
 from rostra.errors import BadRequest
-from rostra.v1 import acl_pb2, command_pb2
+from rostra.v1 import acl_pb2, command_pb2, secrets_pb2
 
 
 def policy_to_proto(policy: Policy) -> acl_pb2.AclPolicy:
@@ -339,12 +339,21 @@ def set_secrets_from_proto(message: command_pb2.ClusterSecrets) -> SetSecrets:
 def secrets_to_proto(record: Secrets) -> command_pb2.AccessSecrets:
     secrets = set_secrets_to_proto(SetSecrets(record.heritage))
     return command_pb2.AccessSecrets(
-        secrets=secrets, create_index=record.create_index, modify_index=record.modify_index, since_ns=record.since_ns
+        secrets=secrets,
+        create_index=record.create_index,
+        modify_index=record.modify_index,
+        since_ns=record.since_ns,
+        dates=secrets_pb2.SecretDates(**asdict(record.dates)),
     )
 
 
 def secrets_from_proto(message: command_pb2.AccessSecrets) -> Secrets:
-    return Secrets(set_secrets_from_proto(message.secrets).heritage, message.create_index, message.modify_index, message.since_ns)
+    heritage = set_secrets_from_proto(message.secrets).heritage
+    return Secrets(heritage, message.create_index, message.modify_index, message.since_ns, dates_from_proto(message.dates))
+
+
+def dates_from_proto(message: secrets_pb2.SecretDates) -> SecretDates:
+    return SecretDates(message.first_ns, message.gossip_key_ns, message.authority_ns, message.backup_key_ns)
 
 
 def links_to_proto(links: Iterable[Link]) -> list[acl_pb2.AclLink]:

@@ -7,6 +7,8 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.model.admission import SecretDates
+from rostra.common.model.proto_access import dates_from_proto
 from rostra.common.role_clients.calls import Repeat, ServerClient
 from rostra.common.role_clients.gossip import KeyAction
 from rostra.v1 import gossip_pb2, secrets_pb2
@@ -45,6 +47,8 @@ class SavingServer(Struct, frozen=True, kw_only=True):
     is_failing: bool
     is_older: bool
     own_key: str
+    saved_ns: int
+    sealed_to: str
 
 
 class RecoveryMark(Struct, frozen=True):
@@ -66,6 +70,7 @@ class SecretsStatus(Struct, frozen=True):
     followers: tuple[Follower, ...] = ()
     backup_key: str | None = None
     saving_servers: tuple[SavingServer, ...] = ()
+    dates: SecretDates = SecretDates()
 
     def __repr__(self) -> str:
         return f"SecretsStatus(epoch={self.epoch})"
@@ -151,4 +156,5 @@ def _status(message: secrets_pb2.SecretsStatus) -> SecretsStatus:
         followers=followers,
         backup_key=message.backup_key if message.HasField("backup_key") else None,
         saving_servers=tuple(servers),
+        dates=dates_from_proto(message.dates),
     )

@@ -46,6 +46,7 @@ async def test_the_old_secret_stops_with_the_new_one_and_a_deleted_token_leaves_
     with acting_for(new):
         seen = await client.holders()
     assert seen.write_indexes == (passing.modify_index, seen.token_index)
+    assert world.role.driver.state.store.access.tokens.get(old.accessor_id).create_time_ns > passing.create_time_ns
 
 
 async def test_an_export_keeps_its_invitations_and_replaces_a_revoked_one(world: World) -> None:

@@ -43,7 +43,8 @@ class ChangeRecord(Struct, rename="pascal"):
 
 class SavingRecord(Struct, rename="pascal"):
     """A living server. ``current``: its newest backup has the present members and secrets. ``older``: it has version 0.4, which saves only
-    by the clock. ``own_key`` is the end of its setting ``backup.seal_to``, if it has that."""
+    by the clock. ``own_key`` is the end of its setting ``backup.seal_to``, if it has that. ``save_time`` and ``sealed_to`` describe its
+    newest backup."""
 
     node: str
     saves: bool
@@ -51,6 +52,8 @@ class SavingRecord(Struct, rename="pascal"):
     failing: bool
     older: bool
     own_key: str
+    save_time: str | None
+    sealed_to: str
 
 
 class BackupsRecord(Struct, rename="pascal"):
@@ -66,6 +69,15 @@ class BackupKeyBody(Body):
     key: str = ""
 
 
+class DatesRecord(Struct, rename="pascal"):
+    """The last change of each secret; null: none since ``first``, when the log got its first secrets. ``first`` is null if unknown."""
+
+    first: str | None
+    gossip_key: str | None
+    authority: str | None
+    backup_key: str | None
+
+
 class SecretsRecord(Struct, rename="pascal"):
     """``fingerprint`` is the SHA-256 of the present authority. ``older_clients`` are the living ones of version 0.3. A leader
     of version 0.4 reports no ``backups``."""
@@ -76,6 +88,7 @@ class SecretsRecord(Struct, rename="pascal"):
     older_clients: Sequence[str]
     gossip_key: ChangeRecord
     authority: ChangeRecord
+    dates: DatesRecord
     backups: BackupsRecord | UnsetType = UNSET
 
 
@@ -174,7 +187,8 @@ class SecretsEndpoints(Subject):
         older = [each.name for each in followers if each.is_older]
         fingerprint = fingerprint_of(status.authority).hex()
         backups = UNSET if status.backup_key is None else BackupsRecord(status.backup_key, [*map(_saving, status.saving_servers)])
-        return self._json(request, SecretsRecord(status.epoch, fingerprint, len(followers), older, keys, authority, backups))
+        dates = DatesRecord(*map(_date, astuple(status.dates)))
+        return self._json(request, SecretsRecord(status.epoch, fingerprint, len(followers), older, keys, authority, dates, backups))
 
     async def _too_old(self) -> str:
         """The server has not judged the token, so only this agent's rules decide which names it may see."""
@@ -186,7 +200,12 @@ class SecretsEndpoints(Subject):
 
 
 def _saving(server: SavingServer) -> SavingRecord:
-    return SavingRecord(server.name, server.saves, server.is_current, server.is_failing, server.is_older, server.own_key)
+    newest = _date(server.saved_ns), server.sealed_to
+    return SavingRecord(server.name, server.saves, server.is_current, server.is_failing, server.is_older, server.own_key, *newest)
+
+
+def _date(date_ns: int) -> str | None:
+    return format_time(date_ns) if date_ns else None
 
 
 def _waiting(follower: Follower) -> WaitingRecord:
