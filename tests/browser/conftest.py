@@ -61,10 +61,10 @@ def tabs(browser: Browser) -> Iterator[BrowserContext]:
 
 
 @contextmanager
-def visiting(tabs: BrowserContext, address: str, path: str = "/ui/") -> Iterator[Visitor]:
+def visiting(tabs: BrowserContext, address: str, path: str = "/ui/", scheme: str = "http") -> Iterator[Visitor]:
     """A new tab on the console of the agent at ``HOST:PORT``, with nothing in its session storage."""
     with closing(tabs.new_page()) as page:
-        found = Visitor(page, f"http://{address}{path}")
+        found = Visitor(page, f"{scheme}://{address}{path}")
         yield found
         assert found.complaints == []
 

@@ -16,6 +16,7 @@ OTHERS: Final = {
     "changes": "changes",
     "cluster": "cluster",
     "status": "status",
+    "members": "members",
     "map": "map",
     "kv": "keys",
     "locks": "locks",

@@ -133,7 +133,7 @@ def _next_steps(folder: str, cluster: ClusterFile) -> str:
 Wrote the secrets of a new cluster to {folder}
 
 Copy cluster.json to each of three servers, and to no other machine. Start them in any order:
-    rostra agent -init-from cluster.json -bootstrap-expect 3{join} -data-dir /var/lib/rostra
+    rostra agent -init-from cluster.json -bootstrap-expect 3{join} -data-dir /var/lib/rostra -ui -https-bind 0.0.0.0 -https-port 8501
 Copy invite to every other machine, and start it:
     rostra agent -invite-file invite{join} -data-dir /var/lib/rostra
 To run commands on one of these machines, load the management token:

@@ -6,7 +6,7 @@ import { h } from "./dom.js";
 import { go } from "./app.js";
 import { lockLines, losses } from "./impact.js";
 import { curl, hiddenNotice, quoted } from "./parts.js";
-import { mayRemoveMember, removeMember, showRemoval } from "./members.js";
+import { memberRemoval } from "./members.js";
 import { mayWrite } from "./rights.js";
 import { to, toService } from "./routes.js";
 import { agent, withQuery, write } from "./server.js";
@@ -89,32 +89,39 @@ export function deregister(page, { service, node, id, checks }) {
 
 /** Removes a failed node, or one without an agent. @param {Page} page @param {any} node @param {any[]} instances @param {{answer: any, failure: any}} locks */
 export function removeNode(page, { name, kind, instances: count }, instances, locks) {
-  const way = !kind ? fromCatalog(page, name) : agent.secure_cluster ? fromSecureCluster(page, name) : fromGossip(page, name);
+  const way = !kind ? fromCatalog(page, name) : agent.secure_cluster ? memberRemoval(page, name) : fromGossip(page, name);
   async function begin() {
     const done = await review(page, {
       title: t("act.remove_title", { name }),
-      changes: [
+      changes: (update) => [
         h("p", null, t("act.remove_effect", { count })),
         h("ul", null, instances.map(({ service, id }) => h("li", null, id === service ? id : `${id} (${service})`))),
         hiddenNotice(page.data),
         h("ul", { class: "impact" }, lockLines(locks, name)),
         way.effect,
+        way.options?.(update),
       ],
       command: way.command,
       action: t("act.remove_do", { name }),
       danger: true,
       write: way.write,
     });
-    if (!done) return;
-    go(to("nodes"));
+    if (done) go(to("nodes"));
     way.report?.();
   }
   return way.isAllowed && change(t("act.remove"), begin, { class: "danger" });
 }
 
 /**
- * One way to remove a node. Without `write`, this agent cannot do it. `report` shows the result.
- * @typedef {{isAllowed?: boolean, effect: import("./dom.js").Child, command: string, write?: () => Promise<unknown>, report?: () => void}} Way
+ * One way to remove a node. Without `write`, this agent cannot do it. `report` shows the result, if there was a write.
+ * @typedef {{
+ *   isAllowed?: boolean,
+ *   effect: import("./dom.js").Child,
+ *   options?: (update: () => void) => import("./dom.js").Child,
+ *   command: string | (() => string),
+ *   write?: () => Promise<unknown>,
+ *   report?: () => unknown,
+ * }} Way
  */
 
 /** @param {Page} page @param {string} name @returns {Way} */
@@ -138,18 +145,5 @@ function fromGossip(page, name) {
     effect: [h("p", { class: "quiet" }, t("act.remove_returns")), !isHere && h("p", null, t("act.there_dc", { dc }))],
     command: `rostra force-leave -prune ${quoted(name)}`,
     write: isHere ? () => write("PUT", `/v1/agent/force-leave/${encodeURIComponent(name)}?prune`) : undefined,
-  };
-}
-
-/** A secure cluster has one datacenter. @param {Page} page @param {string} name @returns {Way} */
-function fromSecureCluster(page, name) {
-  /** @type {import("./members.js").Removal} */
-  let removal;
-  return {
-    isAllowed: mayRemoveMember(page),
-    effect: [h("p", null, t("member.effect")), h("p", null, t("member.key_effect"))],
-    command: `rostra node remove ${quoted(name)}`,
-    write: async () => (removal = await removeMember(name)),
-    report: () => showRemoval(removal),
   };
 }

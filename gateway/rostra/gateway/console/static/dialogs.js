@@ -14,9 +14,10 @@ import { t } from "./words.js";
  * `title` is a question or names the object, `changes` shows what will happen. `action` is on the button: a verb and its object. Without
  * `write` only the command is shown, for what this agent cannot do itself. `confirm` is a text that must be typed first. `field` is the label of
  * a text that `command` and `write` get. `look` opens the new state after a `Conflict`; without it the page's answers are loaded again.
+ * If `changes` has fields, it is a function, and they call `update`.
  * @typedef {{
  *   title: string,
- *   changes: Child,
+ *   changes: Child | ((update: () => void) => Child),
  *   command: string | ((text: string) => string),
  *   action?: string,
  *   danger?: boolean,
@@ -51,6 +52,18 @@ export function button(words, begin, props) {
   return h("button", { type: "button", onclick, ...props }, words);
 }
 
+/**
+ * A field in the `changes` of a plan. It edits `wish[name]`, and is a checkbox if that is a boolean.
+ * @param {string} words @param {Record<string, any>} wish @param {string} name @param {() => void} update
+ */
+export function field(words, wish, name, update) {
+  const isBox = typeof wish[name] === "boolean";
+  const oninput = (/** @type {any} */ { target }) => ((wish[name] = isBox ? target.checked : target.value), update());
+  return isBox
+    ? h("label", { key: name, class: "option" }, h("input", { type: "checkbox", checked: wish[name], oninput }), words)
+    : h("label", { key: name, class: "confirm" }, words, h("input", { value: wish[name], oninput, autocomplete: "off" }));
+}
+
 /** Says in a dialog what went wrong. @param {string} words */
 export const tell = (words) => show(h("p", { role: "alert" }, words));
 
@@ -77,7 +90,7 @@ export function review(page, plan) {
   const frame = { state: {}, update: draw };
 
   function draw() {
-    render(dialog, contents(plan, state, frame, { write, look, close: () => dialog.close(), type }));
+    render(dialog, contents(plan, state, frame, { write, look, close: () => dialog.close(), type, edit }));
   }
 
   async function write() {
@@ -92,6 +105,11 @@ export function review(page, plan) {
       Object.assign(state, { busy: false, error });
       draw();
     }
+  }
+
+  function edit() {
+    state.error = null;
+    draw();
   }
 
   function look() {
@@ -127,10 +145,11 @@ export function review(page, plan) {
 function contents(plan, state, frame, on) {
   const writes = plan.write && !agent.read_only;
   const command = typeof plan.command === "string" ? plan.command : plan.command(state.typed);
+  const shown = typeof plan.changes === "function" ? plan.changes(on.edit) : plan.changes;
   const isReady = plan.confirm === undefined || state.typed === plan.confirm;
   return [
     h("h2", { id: "review", tabindex: -1 }, plan.title),
-    h("div", { class: "plan", tabindex: 0, role: "group", "aria-label": t("write.changes") }, plan.changes),
+    h("div", { class: "plan", tabindex: 0, role: "group", "aria-label": t("write.changes") }, shown),
     plan.field && h("label", { class: "confirm" }, plan.field, " ", h("input", { value: "", oninput: on.type, autocomplete: "off" })),
     !writes && [plan.write && h("p", { class: "notice" }, t("write.read_only")), h("pre", null, command)],
     writes &&

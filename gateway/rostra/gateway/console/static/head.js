@@ -13,7 +13,9 @@ import { t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
 
-const MENU = ["now", "services", "nodes", "changes", "cluster", "status", "map", "keys", "locks", "access"];
+const MENU = ["now", "services", "nodes", "changes", "cluster", "status", "members", "map", "keys", "locks", "access"];
+/** Pages that only some clusters have. @type {Record<string, boolean>} */
+const OFFERED = { access: agent.acl, members: agent.secure_cluster };
 /** What a page shows. The token must read something of every resource in one of the lists. @type {Record<string, string[][]>} */
 const NEEDS = {
   now: [["node"], ["key"], ["operator"], ["agent"]],
@@ -22,6 +24,7 @@ const NEEDS = {
   changes: [["node"], ["key"]],
   cluster: [["node"], ["operator"], ["keyring"]],
   status: [["agent"], ["operator"]],
+  members: [["acl"], ["keyring"]],
   map: [["node"]],
   keys: [["key"]],
   locks: [["key"], ["session"]],
@@ -38,7 +41,7 @@ const TOKEN_S = 60;
 export function head(page) {
   const place = page && (PLACES[page.route.page] ?? page.route.page);
   const isOutside = !!page && (place === "login" || needsLogin(page) || (!token.get() && readable(page) === undefined));
-  const links = MENU.filter((name) => name !== "access" || agent.acl).filter((name) => showsAnything(page, name)).map((name) =>
+  const links = MENU.filter((name) => OFFERED[name] ?? true).filter((name) => showsAnything(page, name)).map((name) =>
     h("a", { key: name, href: to(PATHS[name] ?? name), "aria-current": place === name ? "page" : null }, t(`nav.${name}`))
   );
   return h(

@@ -3,6 +3,7 @@
 import { explain } from "./app.js";
 import { button, change, difference, show } from "./dialogs.js";
 import { h } from "./dom.js";
+import { enableButton } from "./history_enabling.js";
 import { quoted, table } from "./parts.js";
 import { recordLink } from "./rights.js";
 import { to, toKey } from "./routes.js";
@@ -35,8 +36,11 @@ export function versions(page, key, index, restore) {
   const history = page.state.history = answer ?? page.state.history;
   const heading = h("h2", null, t("versions.title"));
   if (failure || !history) return [heading, unknown(failure)];
-  const enable = `rostra kv history enable ${quoted(key.replace(/\/[^/]*$/, "/"))}`;
-  if (!history.Enabled) return [heading, h("p", { class: "quiet" }, t("versions.off"), " ", h("code", { class: "lines" }, enable))];
+  if (!history.Enabled) {
+    const prefix = key.replace(/\/[^/]*$/, "/");
+    const command = h("code", { class: "lines" }, `rostra kv history enable ${quoted(prefix)}`);
+    return [heading, h("p", { class: "quiet" }, t("versions.off"), " ", command), enableButton(page, prefix)];
+  }
   const rows = /** @type {Version[]} */ (history.Versions);
   const actions = (/** @type {Version} */ row) => [
     button(t("versions.difference"), () => compare(page, row, rows[rows.indexOf(row) + 1], history.CompleteFrom)),
@@ -62,7 +66,7 @@ export function deletedKeys(page, prefix) {
   const parameters = { recurse: "true", deleted: "true", limit: WINDOW, page: page.route.query.get("after") };
   const { answer, failure } = page.load(historyPath(page, prefix, parameters), { by: read });
   if (!answer) return unknown(failure);
-  if (!answer.Enabled) return h("p", { class: "notice" }, t("versions.folder_off"));
+  if (!answer.Enabled) return [h("p", { class: "notice" }, t("versions.folder_off")), enableButton(page, prefix)];
   const link = (/** @type {Version} */ { Key }) => h("a", { href: toKey(Key, { value: Key.endsWith("/") && "1" }) }, Key);
   const columns = [{ title: t("keys.name"), class: "name", cell: link }, ...whenAndWho(page)];
   const next = answer.Next && h("button", { onclick: () => page.ask({ after: answer.Next }) }, t("list.next", { count: WINDOW }));

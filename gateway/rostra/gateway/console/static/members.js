@@ -1,31 +1,60 @@
 // Removes a member of a secure cluster, with the requests and the warnings of `rostra node remove`.
 
 import { explain } from "./app.js";
+import { field } from "./dialogs.js";
 import { h, render } from "./dom.js";
+import { quoted } from "./parts.js";
 import { mayWrite } from "./rights.js";
-import { get, sleep, write } from "./server.js";
+import { agent, get, sleep, write } from "./server.js";
 import { t } from "./words.js";
 
 /**
  * `found` is the answer to the removal. `secrets` is the progress of the change of the gossip key: undefined if it has not begun.
  * `failure` says why the progress is unknown.
- * @typedef {{name: string, found: any, unrenewed: string[], secrets?: any, failure?: any}} Removal
+ * @typedef {{name: string, revokes: boolean, found: any, unrenewed: string[], secrets?: any, failure?: any}} Removal
  */
 
-const SECRETS = "/v1/operator/secrets";
+export const SECRETS = "/v1/operator/secrets";
 const LOOK_S = 1;
 const MOST_NAMES = 5;
 
 /** Without the second right, the machine would keep a valid gossip key. @param {import("./app.js").Page} page */
 export const mayRemoveMember = (page) => mayWrite(page, "acl") && mayWrite(page, "keyring");
 
-/** Removes the node, and begins the change of the gossip key. Throws only if the removal fails. @param {string} name @returns {Promise<Removal>} */
-export async function removeMember(name) {
-  const found = JSON.parse(await write("DELETE", `/v1/acl/node/${encodeURIComponent(name)}`));
+/**
+ * The agent of this page could not finish its own removal.
+ * @param {import("./app.js").Page} page @param {string} name @returns {import("./actions.js").Way}
+ */
+export function memberRemoval(page, name) {
+  const wish = { revokes: false, keepsKey: false };
+  const isOwn = name.toLowerCase() === agent.node.toLowerCase();
+  /** @type {Promise<Removal> | undefined} */
+  let begun;
+  return {
+    isAllowed: mayRemoveMember(page),
+    effect: [h("p", null, t("member.effect")), isOwn && h("p", { class: "notice" }, t("member.own"))],
+    options: (update) => [
+      h("p", null, t(wish.keepsKey ? "member.key_kept" : "member.key_effect")),
+      field(t("member.revoke"), wish, "revokes", update),
+      field(t("member.keep_key"), wish, "keepsKey", update),
+    ],
+    command: () =>
+      `rostra node remove ${wish.revokes ? "-revoke-invitation " : ""}${wish.keepsKey ? "-keep-gossip-key " : ""}${quoted(name)}`,
+    write: isOwn ? undefined : () => (begun = removeMember(name, wish)),
+    report: () => begun?.then(showRemoval, () => {}), // also if the review was closed during the write
+  };
+}
+
+/**
+ * Removes the node, and begins the change of the gossip key. Throws only if the removal fails.
+ * @param {string} name @param {{revokes: boolean, keepsKey: boolean}} wish @returns {Promise<Removal>}
+ */
+async function removeMember(name, { revokes, keepsKey }) {
+  const found = JSON.parse(await write("DELETE", `/v1/acl/node/${encodeURIComponent(name)}${revokes ? "?revoke-invitation" : ""}`));
   /** @type {Removal} */
-  const removal = { name, found, unrenewed: [] };
+  const removal = { name, revokes, found, unrenewed: [] };
   try {
-    removal.secrets = JSON.parse(await write("PUT", `${SECRETS}/gossip-key`));
+    if (!keepsKey) removal.secrets = JSON.parse(await write("PUT", `${SECRETS}/gossip-key`));
     removal.unrenewed = namesOf((await get("/v1/acl/nodes")).filter((/** @type {any} */ node) => !node.RenewalTime));
   } catch (failure) {
     removal.failure = failure;
@@ -33,8 +62,8 @@ export async function removeMember(name) {
   return removal;
 }
 
-/** Shows what is left to do, and follows the change of the key until the dialog is closed. @param {Removal} removal */
-export async function showRemoval(removal) {
+/** Shows what is left to do, and follows the change of the key, also after the dialog is closed. @param {Removal} removal */
+async function showRemoval(removal) {
   const dialog = document.createElement("dialog");
   const draw = () =>
     render(
@@ -49,16 +78,20 @@ export async function showRemoval(removal) {
   document.body.append(dialog);
   draw();
   dialog.showModal();
-  while (dialog.open && removal.secrets && !isOver(removal.secrets.GossipKey)) {
-    await sleep(LOOK_S);
+  if (!removal.secrets) return;
+  while (!isOver(removal.secrets.GossipKey)) {
+    if (removal.failure?.status === 403) return;
+    await sleep(LOOK_S * (1 + removal.secrets.Nodes / 1000));
     Object.assign(removal, await get(SECRETS).then((secrets) => ({ secrets, failure: undefined }), (failure) => ({ failure })));
     draw();
   }
+  // A running node has refuted the server's force-leave, and cannot refute this one. Without it, gossip calls the node failed.
+  await write("PUT", `/v1/agent/force-leave/${encodeURIComponent(removal.name)}`).catch(() => {});
 }
 
 /** @param {Removal} removal */
 function progress({ secrets, failure }) {
-  if (!secrets) return `${t("member.key_kept")} (${explain(failure)})`;
+  if (!secrets) return t("member.key_kept") + (failure ? ` (${explain(failure)})` : "");
   const change = secrets.GossipKey;
   if (isOver(change)) return t("member.key_changed", { count: secrets.Nodes });
   const off = change.Waiting.filter((/** @type {any} */ node) => !node.Alive);
@@ -70,9 +103,10 @@ function progress({ secrets, failure }) {
 }
 
 /** @param {Removal} removal */
-const warnings = ({ found, unrenewed, secrets }) =>
+const warnings = ({ found, revokes, unrenewed, secrets }) =>
   [
-    found.InvitationID && t("member.invitation", { id: found.InvitationID }),
+    found.InvitationID && t(found.InvitationRevoked ? "member.revoked" : "member.invitation", { id: found.InvitationID }),
+    revokes && !found.InvitationRevoked && t("member.none_revoked"),
     found.Services.length > 0 && t("member.services", { names: found.Services.join(", ") }),
     found.Server && t("member.server"),
     unrenewed.length > 0 && t("member.unrenewed", { names: listed(unrenewed) }),
@@ -80,10 +114,10 @@ const warnings = ({ found, unrenewed, secrets }) =>
   ].filter(Boolean);
 
 /** @param {any} change */
-const isOver = (change) => change.Step === change.Steps && !change.Waiting.length;
+export const isOver = (change) => change.Step === change.Steps && !change.Waiting.length;
 
 /** @param {any[]} nodes @returns {string[]} */
-const namesOf = (nodes) => nodes.map((node) => node.Node);
+export const namesOf = (nodes) => nodes.map((node) => node.Node);
 
 /** @param {string[]} names */
-const listed = (names) => names.slice(0, MOST_NAMES).join(", ") + (names.length > MOST_NAMES ? ", …" : "");
+export const listed = (names) => names.slice(0, MOST_NAMES).join(", ") + (names.length > MOST_NAMES ? ", …" : "");

@@ -24,6 +24,7 @@ const PATTERNS = [
   ["changes", "changes"],
   ["cluster", "cluster"],
   ["status", "status"],
+  ["members", "members"],
   ["map", "map"],
   ["kv", "keys"],
   ["kv/*key", "keys"],

@@ -1,4 +1,4 @@
-// All words of the console, in English and Chinese. A text may have places like {name}. {count|one|many} selects by a number.
+// The words of the console, in English and Chinese. A text may have places like {name}. {count|one|many} selects by a number.
 
 /** @type {Record<string, [english: string, chinese: string]>} */
 const WORDS = {
@@ -9,6 +9,7 @@ const WORDS = {
   "nav.changes": ["Changes", "变更"],
   "nav.cluster": ["Cluster", "集群"],
   "nav.status": ["Status", "状态"],
+  "nav.members": ["Members", "成员"],
   "nav.map": ["Map", "地图"],
   "nav.keys": ["Keys", "键值"],
   "nav.locks": ["Locks", "锁"],
@@ -848,6 +849,17 @@ const WORDS = {
     "The gossip key, which the machine knows, is changed on all nodes.",
     "该机器知道的 gossip 密钥将在所有节点上更换。",
   ],
+  "member.own": [
+    "It serves this page, and cannot finish its own removal. Use another node.",
+    "本页面由它提供，它无法完成对自身的移除。请使用其他节点。",
+  ],
+  "member.revoke": ["Also revoke its invitation, which may still be on its disk", "同时撤销它的邀请（可能仍在其磁盘上）"],
+  "member.keep_key": ["Keep the gossip key, because more removals follow", "保留 gossip 密钥，稍后还要移除其他节点"],
+  "member.revoked": ["Revoked its invitation {id}.", "已撤销它的邀请 {id}。"],
+  "member.none_revoked": [
+    "Revoked no invitation: the cluster knows no valid one of this node.",
+    "未撤销邀请：集群中没有该节点的有效邀请。",
+  ],
   "member.removed": ["Removed {name}", "已移除 {name}"],
   "member.not_admitted": ["{name} was not admitted", "{name} 未被接纳"],
   "member.key_kept": [
@@ -915,6 +927,9 @@ export function t(name, places = {}) {
     return typeof value === "number" ? number(value) : String(value ?? "");
   });
 }
+
+/** Adds words that only one page needs, so that the first page does not load them. @param {typeof WORDS} words */
+export const addWords = (words) => Object.assign(WORDS, words);
 
 /** Whether there are words for the name. @param {string} name */
 export const hasWords = (name) => name in WORDS;

@@ -1,0 +1,45 @@
+// Enables the history of a prefix, as `rostra kv history enable` does.
+
+import { change, field, review } from "./dialogs.js";
+import { h } from "./dom.js";
+import { quoted } from "./parts.js";
+import { mayWrite } from "./rights.js";
+import { agent, write } from "./server.js";
+import { keyPath } from "./values.js";
+import { addWords, t } from "./words.js";
+
+/** @typedef {import("./app.js").Page} Page */
+
+addWords({
+  "enable.begin": ["Enable history …", "启用历史记录……"],
+  "enable.title": ["Keep old versions of keys?", "保留键的旧版本？"],
+  "enable.prefix": ["Prefix of the keys (empty: all keys)", "键的前缀（留空表示所有键）"],
+  "enable.keep": ["Versions of each key, from 1 to 1000", "每个键的版本数（1 到 1000）"],
+  "enable.warning": [
+    "Old values are as visible as the present one, also after the key is deleted. Do not enable history for secrets.",
+    "旧值与当前值同样可见，删除键之后也是如此。请勿为机密启用历史记录。",
+  ],
+  "enable.do": ["Enable history", "启用历史记录"],
+});
+
+/** @param {Page} page @param {string} prefix The one to propose. */
+export const enableButton = (page, prefix) => mayWrite(page, "operator") && change(t("enable.begin"), () => enable(page, prefix));
+
+/** @param {Page} page @param {string} prefix */
+async function enable(page, prefix) {
+  const { dc } = page.route;
+  const wish = { prefix, keep: "20" };
+  const where = dc === agent.datacenter ? "" : `-datacenter ${quoted(dc)} `;
+  const done = await review(page, {
+    title: t("enable.title"),
+    changes: (update) => [
+      field(t("enable.prefix"), wish, "prefix", update),
+      field(t("enable.keep"), wish, "keep", update),
+      h("p", { class: "notice" }, t("enable.warning")),
+    ],
+    command: () => `rostra kv history enable ${where}-keep ${quoted(wish.keep)} ${quoted(wish.prefix)}`,
+    action: t("enable.do"),
+    write: () => write("PUT", keyPath(wish.prefix, dc, { keep: wish.keep }).replace("/v1/kv/", "/v1/operator/kv-history/")),
+  });
+  if (done) page.forget("/v1/kv-history/");
+}

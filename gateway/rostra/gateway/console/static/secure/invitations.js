@@ -1,0 +1,140 @@
+// Lists, creates and revokes invitations, as `rostra invite` does.
+
+import { change, field, review } from "../dialogs.js";
+import { h, render } from "../dom.js";
+import { SECRETS } from "../members.js";
+import { badge, copy, quoted } from "../parts.js";
+import { mayWrite } from "../rights.js";
+import { Failure, write } from "../server.js";
+import { ago, exactly } from "../times.js";
+import { t } from "../words.js";
+import { pagedTable, policyColumn, shortId, withAnswer } from "./sections.js";
+
+/** @typedef {import("../app.js").Page} Page */
+/** The fields of the dialog, as typed. @typedef {{server: boolean, uses: string, ttl: string, policies: string}} Wish */
+
+const LIST = "/v1/acl/invitations";
+/** For this answer, a server reads all policies and tokens. */
+const HOLDERS_S = 60;
+const JOIN = "rostra agent -invite-file invite -data-dir /var/lib/rostra";
+
+/** @param {Page} page */
+export const invitations = (page) =>
+  withAnswer(page, "acl", LIST, (found) => (found.length ? view(page, found) : h("p", { class: "quiet" }, t("invite.none"))));
+
+/** @param {Page} page */
+export const inviteButton = (page) => mayWrite(page, "acl") && change(t("invite.begin"), () => invite(page));
+
+/** @param {Page} page @param {any[]} found */
+function view(page, found) {
+  /** @type {any[]} */
+  const holders = page.load(`${SECRETS}/holders`, { every_s: HOLDERS_S }).answer?.Holders ?? [];
+  const outdated = new Set(holders.filter((each) => each.Kind === "invitation" && each.ChangesLeft < 0).map((each) => each.Name));
+  const expires = (/** @type {any} */ each) => (outdated.has(each.ID) ? badge("warning", t("invite.outdated")) : expiry(each));
+  const used = (/** @type {any} */ each) => t(each.Uses ? "invite.of" : "invite.of_any", each);
+  const revocation = (/** @type {any} */ each) => change(t("invite.revoke"), () => revoke(page, each));
+  /** @type {import("../parts.js").Column[]} */
+  const columns = [
+    { title: "ID", class: "tight", cell: ({ ID }) => shortId(ID) },
+    { title: t("invite.for"), class: "name", cell: ({ Server }) => t(Server ? "invite.servers" : "invite.clients") },
+    { title: t("invite.used"), narrow: "under", named: true, cell: used },
+    { title: t("access.created"), narrow: false, cell: ({ CreateTime }) => ago(Date.parse(CreateTime)) },
+    { title: t("invite.expires"), narrow: "under", named: true, cell: expires },
+    ...policyColumn(found),
+    ...(mayWrite(page, "acl") ? [{ title: t("locks.actions"), class: "tight", cell: revocation }] : []),
+  ];
+  const newestFirst = found.toSorted((one, other) => Date.parse(other.CreateTime) - Date.parse(one.CreateTime));
+  return [
+    pagedTable(page, columns, newestFirst, { label: t("secure.invitations"), parameter: "invitations", keyOf: ({ ID }) => ID }),
+    found.some(({ ID }) => outdated.has(ID)) && h("p", { class: "notice" }, t("invite.replace")),
+  ];
+}
+
+/** @param {any} invitation */
+const expiry = ({ ExpirationTime }) => (ExpirationTime ? exactly(Date.parse(ExpirationTime)) : t("invite.never"));
+
+/** @param {Page} page */
+async function invite(page) {
+  /** @type {Wish} */
+  const wish = { server: false, uses: "1", ttl: "1h", policies: "" };
+  let made = "";
+  const done = await review(page, {
+    title: t("invite.title"),
+    changes: (update) => [
+      ["uses", "ttl", "policies", "server"].map((name) => field(t(`invite.field_${name}`), wish, name, update)),
+      h("div", { role: "status" }, warnings(wish.server, policiesOf(wish))),
+    ],
+    command: () => command(wish),
+    action: t("invite.do"),
+    write: async () => (made = await write("PUT", "/v1/acl/invitation", body(wish)).catch(withReason)),
+  });
+  if (!done) return;
+  page.forget(LIST);
+  showInvitation(JSON.parse(made));
+}
+
+/** @param {Wish} wish */
+const policiesOf = ({ policies }) => policies.split(/[\s,]+/).filter(Boolean);
+
+/** @param {boolean} isForServers @param {unknown[]} policies */
+const warnings = (isForServers, policies) => [
+  isForServers && h("p", { class: "notice" }, t("invite.server_warning")),
+  policies.length > 0 && h("p", { class: "notice" }, t("invite.policy_warning")),
+];
+
+/** The server refuses a text as `Uses`. NaN would be sent as null, which admits any number of machines. @param {Wish} wish */
+function body(wish) {
+  const Uses = /^\d{0,15}$/.test(wish.uses.trim()) ? Number(wish.uses) : wish.uses;
+  return { Server: wish.server, Uses, TTL: wish.ttl.trim(), Policies: policiesOf(wish).map((Name) => ({ Name })) };
+}
+
+/** @param {Wish} wish */
+function command(wish) {
+  const flags = [["uses", wish.uses.trim()], ["ttl", wish.ttl.trim()], ...policiesOf(wish).map((name) => ["policy", name])];
+  const given = flags.filter(([, value]) => value).map(([flag, value]) => ` -${flag} ${quoted(value)}`);
+  return `rostra invite${wish.server ? " -server" : ""}${given.join("")}`;
+}
+
+/** Servers before version 0.5 refuse policies. The usual words for 501 would blame this agent. @param {Failure} failure @returns {never} */
+function withReason(failure) {
+  throw failure.status === 501 ? new Failure(409, failure.message) : failure;
+}
+
+/** Only this dialog has the secret. @param {any} made */
+function showInvitation(made) {
+  const dialog = document.createElement("dialog");
+  /** What `copy` needs of a page. @type {any} */
+  const frame = { state: {}, update: draw };
+  function draw() {
+    const close = h("button", { key: "close", onclick: () => dialog.close() }, t("write.close"));
+    render(
+      dialog,
+      h("h2", { id: "invitation" }, t("invite.one"), " ", shortId(made.ID)),
+      h("p", null, t("invite.secret", { time: expiry(made) })),
+      h("pre", { class: "invitation" }, made.Invitation),
+      h("p", null, t("invite.join")),
+      h("pre", null, JOIN),
+      made.Server && h("p", null, t("invite.server_flags")),
+      warnings(made.Server, made.Policies),
+      h("div", { class: "actions" }, copy(frame, t("invite.copy"), made.Invitation), close),
+    );
+  }
+  dialog.setAttribute("aria-labelledby", "invitation");
+  dialog.addEventListener("close", () => dialog.remove());
+  document.body.append(dialog);
+  draw();
+  dialog.showModal();
+}
+
+/** @param {Page} page @param {any} invitation */
+async function revoke(page, { ID, ExpirationTime }) {
+  const done = await review(page, {
+    title: t("invite.revoke_title", { id: ID }),
+    changes: [h("p", null, t("invite.revoke_effect")), !ExpirationTime && h("p", null, t("invite.revoke_files"))],
+    command: `rostra invite revoke ${ID}`,
+    action: t("invite.revoke_do"),
+    danger: true,
+    write: () => write("DELETE", `/v1/acl/invitation/${ID}`),
+  });
+  if (done) page.forget(LIST);
+}

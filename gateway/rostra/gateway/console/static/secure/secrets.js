@@ -1,0 +1,84 @@
+// The age of each secret and the progress of its change, as in `rostra rotate status`.
+
+import { h } from "../dom.js";
+import { isOver, listed, namesOf, SECRETS } from "../members.js";
+import { mark, table } from "../parts.js";
+import { to } from "../routes.js";
+import { exactly, since } from "../times.js";
+import { t } from "../words.js";
+import { withAnswer } from "./sections.js";
+
+/** @typedef {import("../app.js").Page} Page */
+
+const MANAGEMENT_TOKENS = "/v1/acl/tokens?policy=00000000-0000-0000-0000-000000000001";
+const TOKENS_S = 30;
+
+/** @param {Page} page */
+export const secrets = (page) => withAnswer(page, "keyring", SECRETS, (status) => view(page, status));
+
+/** The end of a public key, which tells keys apart. @param {string} key */
+export const shortKey = (key) => `age1…${key.slice(-8)}`;
+
+/** @param {Page} page @param {any} status */
+function view(page, { Dates, GossipKey, Authority, Backups }) {
+  const tokens = withAnswer(page, "acl", MANAGEMENT_TOKENS, oldestToken, TOKENS_S);
+  const rows = [
+    { name: "gossip-key", age: age(Dates.GossipKey, Dates.First), state: progress("gossip-key", GossipKey) },
+    { name: "authority", age: age(Dates.Authority, Dates.First), state: progress("authority", Authority) },
+    { name: "backup-key", age: Backups?.Key !== "" && age(Dates.BackupKey, Dates.First), state: backupKey(Backups) },
+    { name: "token", age: tokens, state: h("a", { href: to("acls/tokens", { q: "global-management" }) }, t("secrets.show_tokens")) },
+  ];
+  /** @type {import("../parts.js").Column[]} */
+  const columns = [
+    { title: t("secrets.secret"), class: "tight", cell: ({ name }) => h("b", null, t(`secrets.${name}`)) },
+    { title: t("secrets.age"), class: "medium", narrow: "under", named: true, cell: (row) => row.age },
+    { title: t("services.state"), narrow: "under", cell: (row) => row.state },
+    { title: t("secrets.command"), class: "tight", narrow: "under", cell: ({ name }) => h("code", null, command(name)) },
+  ];
+  return table(columns, rows, ({ name }) => name, { label: t("secure.secrets") });
+}
+
+/** @type {Record<string, string>} */
+const FILES = { "backup-key": " secrets/backup.key", token: " -file secrets/admin.env" };
+
+/** @param {string} name */
+const command = (name) => `rostra rotate ${name}${FILES[name] ?? ""}`;
+
+/** The first secrets come from a file or a backup, so they are older than the log. @param {string | null} changed @param {string | null} first */
+function age(changed, first) {
+  if (changed) return since(Date.parse(changed));
+  return first ? [t("secrets.at_least"), " ", since(Date.parse(first))] : t("state.unknown");
+}
+
+/** @param {any[]} tokens */
+function oldestToken(tokens) {
+  if (!tokens.length) return t("secrets.no_token");
+  const created_ms = tokens.reduce((oldest, { CreateTime }) => Math.min(oldest, Date.parse(CreateTime)), Infinity);
+  return [since(created_ms), tokens.length > 1 && t("secrets.oldest", { count: tokens.length })];
+}
+
+/** In the last step, nodes may be waiting for the other secret. @param {string} name @param {{Step: number, Steps: number, Waiting: any[]}} change */
+function progress(name, change) {
+  if (isOver(change)) return t("secrets.at_rest");
+  const { Step, Steps, Waiting } = change;
+  const off = Waiting.filter((node) => !node.Alive);
+  const older = name === "authority" ? Waiting.filter((node) => node.RenewsBy) : [];
+  const renewed_ms = Math.max(...older.map((node) => Date.parse(node.RenewsBy)));
+  const sentences = [
+    t(Step < Steps ? `secrets.${name}_${Step}` : "secrets.no_step"),
+    Waiting.length > 0 && t("secrets.waiting", { names: listed(namesOf(Waiting)) }),
+    off.length > 0 && t("member.key_waits", { names: listed(namesOf(off)) }),
+    older.length > 0 && t("secrets.older", { names: listed(namesOf(older)), time: exactly(renewed_ms) }),
+  ];
+  return [mark("warning"), " ", sentences.filter(Boolean).join(" ")];
+}
+
+/** @param {{Key: string, Servers: any[]} | undefined} backups */
+function backupKey(backups) {
+  if (!backups) return t("backups.old_leader");
+  const own = backups.Servers.filter((server) => server.OwnKey);
+  return [
+    backups.Key ? t("secrets.sealed", { key: shortKey(backups.Key) }) : t("secrets.no_key"),
+    own.length > 0 && ` ${t("secrets.own_key", { names: listed(namesOf(own)) })}`,
+  ];
+}

@@ -1,0 +1,59 @@
+// What the sections of the page Members share.
+
+import { explain } from "../app.js";
+import { h } from "../dom.js";
+import { table } from "../parts.js";
+import { may } from "../rights.js";
+import { to } from "../routes.js";
+import { t } from "../words.js";
+
+/** @typedef {import("../app.js").Page} Page */
+
+const LOOK_S = 5;
+/** Few, because other sections follow. */
+const WINDOW = 20;
+
+/**
+ * The view of an answer that needs the right to read `resource`, or why there is none. An answer is not shown once it is outdated.
+ * @param {Page} page @param {string} resource @param {string} path @param {(answer: any) => import("../dom.js").Child} view
+ */
+export function withAnswer(page, resource, path, view, every_s = LOOK_S) {
+  const isAllowed = may(page, resource);
+  if (isAllowed === false) return h("p", { class: "quiet" }, t("secure.needs", { resource }));
+  const loaded = isAllowed && page.load(path, { every_s });
+  if (loaded?.failure) return h("p", { class: "notice" }, t("secure.unknown"), " ", explain(loaded.failure));
+  return loaded?.answer ? view(loaded.answer) : h("p", null, t("live.loading"));
+}
+
+/**
+ * A table with one window of the rows. `parameter` has its position in the address.
+ * @param {Page} page @param {import("../parts.js").Column[]} columns @param {any[]} rows
+ * @param {{label: string, parameter: string, keyOf: (row: any) => string}} options
+ */
+export function pagedTable(page, columns, rows, { label, parameter, keyOf }) {
+  const asked = Number(page.route.query.get(parameter));
+  const before = rows[asked] ? asked : 0;
+  const last = Math.min(before + WINDOW, rows.length);
+  return [
+    table(columns, rows.slice(before, last), keyOf, { label }),
+    last - before < rows.length && h(
+      "p",
+      { class: "foot" },
+      t("list.range", { first: before + 1, last, total: rows.length }),
+      " ",
+      before > 0 && h("button", { onclick: () => page.ask({ [parameter]: "" }) }, t("list.first")),
+      " ",
+      last < rows.length && h("button", { key: "next", onclick: () => page.ask({ [parameter]: last }) }, t("list.next", { count: WINDOW })),
+    ),
+  ];
+}
+
+/** The column for members or invitations, if one of them has a policy. @param {any[]} records @returns {import("../parts.js").Column[]} */
+export function policyColumn(records) {
+  const link = (/** @type {any} */ { ID, Name }) => h("a", { class: "tag", href: to(`acls/policies/${ID}`) }, Name);
+  if (!records.some(({ Policies }) => Policies?.length)) return [];
+  return [{ title: t("access.policies"), narrow: "under", named: true, cell: ({ Policies }) => Policies?.map(link) }];
+}
+
+/** The beginning of an ID. @param {string} id */
+export const shortId = (id) => id && h("code", { title: id }, id.slice(0, 8));
