@@ -3,7 +3,7 @@
 VERSION = "0.5.0"
 
 COMMAND_LEVEL = 5
-"""The newest level of commands in the replicated log that this version understands (docs/design/catalog.md#versions)."""
+"""The newest level of commands in the replicated log that this version understands (docs/design/versions.md)."""
 
 CONSUL_VERSION = "1.22.0"
 """The version of Consul whose API rostra follows."""

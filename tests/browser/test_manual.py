@@ -78,7 +78,7 @@ def test_a_link_to_a_source_file_leads_to_the_repository(reader: Page) -> None:
 def test_a_missing_page_heading_or_source_file_fails_the_build(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "docs/site", tmp_path / "docs/site")
     (tmp_path / "docs/README.md").write_text("# Index\n\n[A page](page.md)\n")
-    (tmp_path / "docs/page.md").write_text("# Page\n\n[a](no-page.md) [b](README.md#no-heading) [c](../no-file.py)\n")
+    (tmp_path / "docs" / "page.md").write_text("# Page\n\n[a](no-page.md) [b](README.md#no-heading) [c](../no-file.py)\n")
     built = build(tmp_path, tmp_path / "out")
     assert built.returncode == 1
     assert [name for name in ("no-page", "no-heading", "no-file") if name not in built.stderr] == []

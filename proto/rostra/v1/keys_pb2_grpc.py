@@ -143,7 +143,7 @@ class KeyValueServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ListKeyVersions(self, request, context):
-        """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/design/catalog.md#history-of-keys).
+        """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/reference/key-history.md).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -49,7 +49,7 @@ class KeyValueServiceStub:
     StreamTransaction: _grpc.UnaryStreamMultiCallable[_keys_pb2.StreamTransactionRequest, _keys_pb2.StreamTransactionResponse]
     """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
     ListKeyVersions: _grpc.UnaryUnaryMultiCallable[_keys_pb2.ListKeyVersionsRequest, _keys_pb2.ListKeyVersionsResponse]
-    """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/design/catalog.md#history-of-keys)."""
+    """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/reference/key-history.md)."""
     ListHistoryPrefixes: _grpc.UnaryUnaryMultiCallable[_keys_pb2.ListHistoryPrefixesRequest, _keys_pb2.ListHistoryPrefixesResponse]
     """ListHistoryPrefixes returns the prefixes whose keys have a history."""
     ChangeHistory: _grpc.UnaryUnaryMultiCallable[_keys_pb2.ChangeHistoryRequest, _keys_pb2.ChangeHistoryResponse]
@@ -80,7 +80,7 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     StreamTransaction: _aio.UnaryStreamMultiCallable[_keys_pb2.StreamTransactionRequest, _keys_pb2.StreamTransactionResponse]  # type: ignore[assignment]
     """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
     ListKeyVersions: _aio.UnaryUnaryMultiCallable[_keys_pb2.ListKeyVersionsRequest, _keys_pb2.ListKeyVersionsResponse]  # type: ignore[assignment]
-    """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/design/catalog.md#history-of-keys)."""
+    """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/reference/key-history.md)."""
     ListHistoryPrefixes: _aio.UnaryUnaryMultiCallable[_keys_pb2.ListHistoryPrefixesRequest, _keys_pb2.ListHistoryPrefixesResponse]  # type: ignore[assignment]
     """ListHistoryPrefixes returns the prefixes whose keys have a history."""
     ChangeHistory: _aio.UnaryUnaryMultiCallable[_keys_pb2.ChangeHistoryRequest, _keys_pb2.ChangeHistoryResponse]  # type: ignore[assignment]
@@ -150,7 +150,7 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.ListKeyVersionsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.ListKeyVersionsResponse, _abc.Awaitable[_keys_pb2.ListKeyVersionsResponse]]:
-        """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/design/catalog.md#history-of-keys)."""
+        """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/reference/key-history.md)."""
 
     @_abc_1.abstractmethod
     def ListHistoryPrefixes(

@@ -32,7 +32,7 @@ if _version_not_supported:
 
 class SnapshotServiceStub(object):
     """SnapshotService is served by catalogs. The file is a gzip archive in Consul's format or in rostra's own
-    (docs/design/catalog.md#backup). Both have checksums.
+    (docs/design/backup.md). Both have checksums.
     """
 
     def __init__(self, channel):
@@ -55,7 +55,7 @@ class SnapshotServiceStub(object):
 
 class SnapshotServiceServicer(object):
     """SnapshotService is served by catalogs. The file is a gzip archive in Consul's format or in rostra's own
-    (docs/design/catalog.md#backup). Both have checksums.
+    (docs/design/backup.md). Both have checksums.
     """
 
     def SaveSnapshot(self, request, context):
@@ -97,7 +97,7 @@ def add_SnapshotServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class SnapshotService(object):
     """SnapshotService is served by catalogs. The file is a gzip archive in Consul's format or in rostra's own
-    (docs/design/catalog.md#backup). Both have checksums.
+    (docs/design/backup.md). Both have checksums.
     """
 
     @staticmethod

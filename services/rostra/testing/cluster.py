@@ -59,7 +59,7 @@ class Cluster:
         """Returns when every agent serves, and finds all servers healthy."""
         for agent in self.agents:
             agent.wait_until_ready(len(self.servers))
-        # The first command on a key needs an answer of every server (docs/design/catalog.md#versions), and a test may cut one off before
+        # The first command on a key needs an answer of every server (docs/design/versions.md), and a test may cut one off before
         # it.
         self.servers[0].request("DELETE", "/v1/kv/rostra-testing")
 

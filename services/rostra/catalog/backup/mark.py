@@ -1,4 +1,4 @@
-"""The recovery mark: a digest of what a recovery after a total loss must bring back (docs/design/catalog.md#the-schedule)."""
+"""The recovery mark: a digest of what a recovery after a total loss must bring back (docs/design/backup.md#the-schedule)."""
 
 from __future__ import annotations
 

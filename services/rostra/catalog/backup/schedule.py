@@ -1,4 +1,4 @@
-"""The scheduled backups of this server (docs/design/catalog.md#the-schedule).
+"""The scheduled backups of this server (docs/design/backup.md#the-schedule).
 
 The names of the files are the only state. Each has the cluster, the server and the time. So a restart finds out when the next backup is
 due, and a server deletes only what it has written for this cluster. A name does not tell the key or the secrets in a file. So a server

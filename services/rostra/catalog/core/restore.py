@@ -1,6 +1,6 @@
 """Applies the parts of a restore. They build a second state beside the present one. The last part replaces the present state.
 
-This is part of the state machine, so the rule at the top of ``state`` holds here too. The decisions (docs/design/catalog.md#backup):
+This is part of the state machine, so the rule at the top of ``state`` holds here too. The decisions (docs/design/backup.md):
 
 - Indexes of the backup are not used, because they are of another log or of the past, and indexes never go back. A record that exists here
   keeps its create index. Its modify index is that of the log entry that restores it.

@@ -5,7 +5,7 @@ upgrade, servers of two versions apply the same entries. If one of them applied 
 then on, and nothing would report it. Therefore:
 
 - A new type of command needs a level, and so does a new field of a command or record. Until every server understands that level, such
-  a command is refused (``rostra.common.model.commands``, docs/design/catalog.md#versions).
+  a command is refused (``rostra.common.model.commands``, docs/design/versions.md).
 - A changed rule for existing commands belongs before the log, as in ``duplicate_ids``, not into apply.
 - The text of a refusal is part of the state, because outcomes are remembered and go into snapshots. This includes the refusals of
   ``command_from_proto``.

@@ -1,4 +1,4 @@
-"""The two formats of backups, Consul's and rostra's own (docs/design/catalog.md#backup). Catalogs write and read them; the command line
+"""The two formats of backups, Consul's and rostra's own (docs/design/backup.md). Catalogs write and read them; the command line
 reads them.
 
 ``archive``        the tar archive around the state, in both formats

@@ -1,4 +1,4 @@
-"""Decides which file a place stands for (docs/design/catalog.md#the-newest-backup). Pure."""
+"""Decides which file a place stands for (docs/design/backup.md#the-newest-backup). Pure."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
 A new type needs a message in command.proto, a place in ``rostra.common.model.catalog.Command``, a row here, and a case in
 ``rostra.catalog.core.state``. The type checker reports a missing case.
 
-During an upgrade, servers of two versions apply the same log and must reach the same state (docs/design/catalog.md#versions). So a command
+During an upgrade, servers of two versions apply the same log and must reach the same state (docs/design/versions.md). So a command
 that an older server would not understand, or would apply differently, needs a new level. It is refused until every server understands that
 level. A new type has its level in its row. A new *field* of an existing command or record has its level in ``FIELD_LEVELS``. The newest
 level is ``COMMAND_LEVEL`` in ``rostra.version``.

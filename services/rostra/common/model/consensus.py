@@ -15,7 +15,7 @@ DATE_BYTES: Final = 8
 
 class Proposal(Struct, frozen=True):
     """A command to propose. ``only_in_term``: the command is refused in any other term (0: accepted in any term), for work that only the
-    leader of that term may do. ``level``: the level of the command (docs/design/catalog.md#versions). ``trace``: that of its request."""
+    leader of that term may do. ``level``: the level of the command (docs/design/versions.md). ``trace``: that of its request."""
 
     sequence: int
     data: bytes

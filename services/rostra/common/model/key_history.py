@@ -1,4 +1,4 @@
-"""The history of keys: its records and its command, with their messages and limits (docs/design/catalog.md#history-of-keys)."""
+"""The history of keys: its records and its command, with their messages and limits (docs/design/keys.md#history)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Commands as version 0.2.0 would have written them. Pure.
 
 That version accepted some fields and stored nothing of them. While a server of it is in the cluster, such a write must still succeed. So it
-is proposed again without them (docs/design/catalog.md#levels). Fields that 0.2.0 refused stay, and the write is refused.
+is proposed again without them (docs/design/versions.md#levels). Fields that 0.2.0 refused stay, and the write is refused.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from rostra.errors import BadRequest, Conflict, NotFound, Unsupported
 class Configuration(msgspec.Struct, frozen=True, dict=True):
     """The members, in order of ID. A change creates a new configuration. Successive configurations differ by at most one voter.
 
-    ``level``: the highest level of commands that the log may hold from here on (docs/design/catalog.md#versions). It never decreases.
+    ``level``: the highest level of commands that the log may hold from here on (docs/design/versions.md). It never decreases.
     """
 
     cluster_id: str = ""

@@ -51,7 +51,7 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """``level``: the highest level of commands that the log may hold (docs/design/catalog.md#versions)."""
+    """``level``: the highest level of commands that the log may hold (docs/design/versions.md)."""
 
     id: str
     level: int

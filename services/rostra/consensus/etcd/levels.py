@@ -1,4 +1,4 @@
-"""The level of commands that the log may hold (docs/design/catalog.md#versions): raised by the first command that needs more.
+"""The level of commands that the log may hold (docs/design/versions.md): raised by the first command that needs more.
 
 Each batch has the level. So a server of an older version that joins at the same moment takes no command that it does not understand: it
 ends with a message.

@@ -292,7 +292,7 @@ class Consensus:
 
         Raises ``Busy``, ``NotLeader``, ``NoLeader``, ``NotReady`` or ``BadRequest`` (too large) if nothing was done. A follower forwards
         the commands to the leader, once. ``only_in_term``: refuses the commands in any other term, for work that only the leader of that
-        term may do. ``level``: the level of the commands (docs/design/catalog.md#versions); ``Unsupported`` until every server understands
+        term may do. ``level``: the level of the commands (docs/design/versions.md); ``Unsupported`` until every server understands
         it.
         """
         future = self.propose_if_leader(commands, only_in_term=only_in_term, level=level, forwarded_by=forwarded_by)

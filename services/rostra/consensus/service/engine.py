@@ -29,7 +29,7 @@ class Engine(Protocol):
 
     @property
     def command_level(self) -> int:
-        """The newest level of commands that this server understands (docs/design/catalog.md#versions)."""
+        """The newest level of commands that this server understands (docs/design/versions.md)."""
         ...
 
     @property

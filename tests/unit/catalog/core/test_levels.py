@@ -1,4 +1,4 @@
-"""The levels of commands and of their fields (docs/design/catalog.md#versions)."""
+"""The levels of commands and of their fields (docs/design/versions.md)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Versions side by side: a kind of command that is new is used only once every server understands it, and from then on for good
-(docs/design/catalog.md#versions)."""
+(docs/design/versions.md)."""
 
 from __future__ import annotations
 

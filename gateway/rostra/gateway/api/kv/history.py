@@ -1,4 +1,4 @@
-"""``/v1/kv-history`` and ``/v1/operator/kv-history`` (docs/design/catalog.md#history-of-keys). Consul has no such endpoints."""
+"""``/v1/kv-history`` and ``/v1/operator/kv-history`` (docs/reference/key-history.md). Consul has no such endpoints."""
 
 from __future__ import annotations
 
