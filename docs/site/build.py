@@ -36,6 +36,8 @@ from mkdocs.utils import get_relative_url
 ROOT = Path(__file__).resolve().parents[2]
 # Pages outside docs/. They keep their paths in the site.
 OTHER_PAGES = ("deploy/README.md", "examples/README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
+# A guide is found before a design page with the same words.
+SEARCH_WEIGHTS = {"guides": 2, "deploy": 2, "design": 0.3, "benchmarks": 0.3, "CHANGELOG.md": 0.2, "CONTRIBUTING.md": 0.3}
 MERMAID_VERSION = "11.17.2"
 MERMAID_SHA256 = "6ad2f42c3fc26bbf9e45cbb6d11898972573ea52b33a5f4ff51952899f950ffd"
 MERMAID_SCRIPT = "assets/mermaid/mermaid.min.js"
@@ -146,6 +148,7 @@ class Manual(BasePlugin):  # type: ignore[no-untyped-call, type-arg]
     def on_page_markdown(self, markdown: str, /, *, page: Page, config: MkDocsConfig, files: Files) -> None:
         self._links.page = page.file.src_uri
         self._links.files = files
+        page.meta["search"] = {"boost": SEARCH_WEIGHTS.get(page.file.src_uri.split("/")[0], 1)}
 
     def on_post_page(self, output: str, /, *, page: Page, config: MkDocsConfig) -> str:
         output, diagrams = re.subn(r'(?s)<pre class="mermaid">.*?</pre>', r'<div class="diagram">\g<0></div>', output)

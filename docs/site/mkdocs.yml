@@ -21,6 +21,7 @@ theme:
   font: false # it would come from another host
   features: [content.code.copy, navigation.footer, search.highlight]
   palette:
+    - { media: "(prefers-color-scheme)", primary: black } # follows the system, also after the first visit
     - { media: "(prefers-color-scheme: light)", scheme: default, primary: black }
     - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: black }
 extra_css: [site/style.css]
