@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import resource
 import shutil
 import signal
@@ -27,6 +28,7 @@ from .harness.program import Program
 
 pytestmark = pytest.mark.process
 
+DOCS = Path(__file__).parents[2] / "docs"
 START = """
 import signal, sys
 signal.signal(signal.SIGWINCH, lambda *_: print("modules:", *sys.modules, flush=True))
@@ -46,7 +48,7 @@ NOT_NEEDED = (
 ONLY_FOR_TLS = ("cryptography", "email")
 LATE_PATHS = (
     "/", "/v1/openapi.json", "/ui/", "/v1/console/services", "/v1/acl/tokens", "/v1/operator/raft/configuration", "/v1/operator/secrets",
-    "/v1/snapshot", "/v1/agent/metrics?format=prometheus", "/v1/catalog/nodes?filter=Node+matches+%22.%22",
+    "/v1/snapshot", "/v1/agent/metrics?format=prometheus", "/v1/catalog/nodes?filter=Node+matches+%22.%22", "/v1/kv-history/a",
 )  # fmt: skip
 
 
@@ -81,6 +83,15 @@ def endpoints_over_xds(site: Site, client: Machine) -> DiscoveryResponse:
             requests.put(None)
 
 
+def undocumented_failures(machine: Machine) -> list[str]:
+    """The GET routes that ask for a restart, but are not in the row of ``upgrades.md`` with the machine's name."""
+    [row] = re.findall(rf"(?m)^\| {machine.name} \|.*", (DOCS / "guides/operate/upgrades.md").read_text())
+    named = (*re.findall("`(/[^`]+)`", row), "/v1/agent/monitor")  # its answer has no end
+    paths = [re.sub("{.*?}", "a", path) for path in re.findall(r"(?m)^\| `GET (/v1/[^`]+)`", (DOCS / "reference/http.md").read_text())]
+    assert "/v1/kv/a" in paths
+    return [path for path in paths if not path.startswith(named) and REPLACED in machine.api.get(path).text]
+
+
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
     with site_in(tmp_path, "-ui") as site:
@@ -95,8 +106,8 @@ def test_a_plain_client_loads_neither_servers_nor_what_it_has_not_used(site: Sit
 
 
 def test_an_admitted_client_loads_the_rest_at_first_use_and_survives_if_it_cannot(site: Site) -> None:
-    server = site.first("server")
     site.program = installed_in(site.folder / "installed")
+    server = site.first("server")
     client = site.machine("client").start(f"-invite={server.invite()}").serves()
     assert not loaded(client, *OF_SERVERS, *AT_FIRST_USE, *NOT_NEEDED)
 
@@ -116,6 +127,9 @@ def test_an_admitted_client_loads_the_rest_at_first_use_and_survives_if_it_canno
         answer = client.api.get(path)
         assert answer.is_server_error
         assert REPLACED in answer.text
+    assert undocumented_failures(client) == []
+    assert undocumented_failures(server) == []
+    assert "Restart the agent." in client.run("status").stdout
     with pytest.raises(grpc.RpcError, match=REPLACED):
         endpoints_over_xds(site, client)
     client.serves()

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from rostra.v1.command_pb2 import StateFrame
+
 ROOT = Path(__file__).parents[2]
 FENCED = re.compile(r"^(```+).*?^\1$", re.DOTALL | re.MULTILINE)
 LINK = re.compile(r"""(?:\]\(|\b(?:src|srcset)=")(?!\w+:)([^)"\s]+)""")
@@ -82,6 +84,20 @@ def test_the_guides_teach_rostra_init_and_name_the_flag_init_once() -> None:
 def test_no_help_text_or_message_calls_a_secure_cluster_by_the_flag_init() -> None:
     began = re.compile(rf"(?:beg[aiu]n|started)(?: neither)? with (?:rostra init or )?{INIT_FLAG}")
     assert [name for name, text in texts().items() if name.startswith(("services/", "gateway/", "proto/")) and began.search(text)] == []
+
+
+def test_the_table_of_records_has_all_that_a_snapshot_stores() -> None:
+    section = texts()["docs/architecture.md"].split("## The records")[1].split("\n## ")[0]
+    framing = {"preamble", "trailer", "staged", "key_batch"}
+    assert set(re.findall("`([a-z_]+)`", section)) == set(StateFrame.DESCRIPTOR.fields_by_name) - framing
+
+
+def test_the_table_of_ports_has_each_setting_with_its_flag_and_default() -> None:
+    generated = texts()["docs/reference/configuration.md"]
+    settings = re.findall(r"(?m)^\| (`ports\.\w+`) \| (.*?) \|.*?\| `(-?\d+)` \|(?!.*without effect)", generated)
+    rows = re.findall(r"(?m)^\| (\S+) \|(.*)\| (`\S+`), (`ports\.\w+`) \|$", texts()["docs/guides/operate/operations.md"])
+    assert settings
+    assert {(key, flag, "-1" if "off by default" in text else port) for port, text, flag, key in rows} == set(settings)
 
 
 def test_the_readme_fits_120_lines() -> None:

@@ -36,7 +36,7 @@ LATE: Final = {
     "gateway": (
         *(f"rostra.gateway.api.operator.{name}" for name in ("autopilot", "keyring", "raft", "secrets", "snapshot")),
         *(f"rostra.common.role_clients.{name}" for name in ("console", "snapshot")),
-        *(f"rostra.gateway.{name}" for name in ("api.acl", "console.endpoints", "console.pages", "openapi")),
+        *(f"rostra.gateway.{name}" for name in ("api.acl", "api.kv.history", "console.endpoints", "console.pages", "openapi")),
         *("rostra.xds.client", "rostra.xds.endpoints"),
     ),
 }

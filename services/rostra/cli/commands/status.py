@@ -12,6 +12,7 @@ from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import FORBIDDEN, HOW_TO_SIGN_IN, Api, Refused
 from rostra.cli.output import GAP, complain, print_json, print_table, print_text
+from rostra.common.first_use import REPLACED
 from rostra.common.terminal import width
 from rostra.errors import Unavailable
 
@@ -72,6 +73,8 @@ def _ask(api: Api) -> Status:
     except Refused as refused:
         if refused.code in UNKNOWN_PATH:
             return _only("services", "unknown", "The agent has no status.", "Ask an agent of rostra 0.3 or later.")
+        if REPLACED in refused.reason:
+            return _only("services", "unknown", "rostra was installed again while this agent ran.", "Restart the agent.")
         if NO_SERVER in refused.reason:
             advice = (
                 "Check that a server and its catalog run, that this node has joined, and its certificate; the log says more. "
