@@ -47,7 +47,7 @@ def reader(browser: Browser, manual: str) -> Iterator[Page]:
     """A tab. A request that leaves the site, a missing file or an error of a script fails the test."""
     faults: list[str] = []
     with browser.new_context(base_url=manual) as context:
-        context.set_default_timeout(stretched(60) * 1000)
+        context.set_default_timeout(stretched(15) * 1000)
         context.add_init_script(OPEN_SHADOWS)
         context.on("request", lambda request: request.url.startswith(manual) or faults.append(request.url))
         context.on("response", lambda response: response.status < 400 or faults.append(response.url))
