@@ -38,8 +38,8 @@ ROOT = Path(__file__).resolve().parents[2]
 OTHER_PAGES = ("deploy/README.md", "examples/README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 # A guide is found before a design page with the same words.
 SEARCH_WEIGHTS = {"guides": 2, "deploy": 2, "design": 0.3, "benchmarks": 0.3, "CHANGELOG.md": 0.2, "CONTRIBUTING.md": 0.3}
-MERMAID_VERSION = "11.17.2"
-MERMAID_SHA256 = "6ad2f42c3fc26bbf9e45cbb6d11898972573ea52b33a5f4ff51952899f950ffd"
+MERMAID_VERSION = "11.12.2"  # with 11.17, the theme does not colour the heads of arrows in dark mode
+MERMAID_SHA256 = "c4ab1840638b1735135090c667382e89cc353b46b56761514a3d0a8a80963832"
 MERMAID_SCRIPT = "assets/mermaid/mermaid.min.js"
 
 log = logging.getLogger("mkdocs.rostra")  # in strict mode, a warning below "mkdocs" fails the build

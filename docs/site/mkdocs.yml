@@ -35,6 +35,7 @@ markdown_extensions:
   - toc:
       permalink: true
       slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } } # the anchors of GitHub
+  - pymdownx.tasklist
   - pymdownx.highlight
   - pymdownx.superfences:
       custom_fences:
