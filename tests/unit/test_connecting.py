@@ -53,7 +53,8 @@ class Site:
         self._stack = stack
 
     def look_up(self, host: str | bytes, port: int | None, *_: Any, **__: Any) -> list[Any]:
-        assert os.fsdecode(host) == NAME
+        if os.fsdecode(host) != NAME:
+            raise socket.gaierror(socket.EAI_NONAME, "unknown name")
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (address, port or 0)) for address in self.addresses]
 
     async def listen(self, scheme: str = "https", handler: Handler | None = None) -> str:

@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from enum import Enum, auto
 from queue import Empty, SimpleQueue
 from typing import Final, Self
@@ -54,10 +54,11 @@ def run(arguments: Sequence[str]) -> int:
     api.get("/v1/agent/self", "querying Consul agent", dict)
     events: Events = SimpleQueue()
     say: Say = _say if options.verbose else lambda _: None
-    with Signals(events) as signals:
+    with Signals(events) as signals, ExitStack() as stack:
         asked = time.monotonic()
         session, lock = _set_up(api, options, say)
         renewal = Renewal(session, asked, events)
+        stack.callback(renewal.stop)
         _in_thread(_hold, lock, renewal, events)
         if refusal := _refusal(events, options.timeout):
             signals.allow_exit()
@@ -179,7 +180,11 @@ class Renewal:
     def __init__(self, session: Session, asked: float, events: Events) -> None:
         self._session = session
         self.safe_until = asked + TTL_S
+        self._is_stopped = False
         _in_thread(self._keep, asked, events)
+
+    def stop(self) -> None:
+        self._is_stopped = True
 
     def catch_up(self) -> None:
         """Renews the session if that is overdue, as after an outage."""
@@ -195,6 +200,8 @@ class Renewal:
         pause_s = RENEW_S
         while True:
             time.sleep(max(0.0, asked + pause_s - time.monotonic()))
+            if self._is_stopped:
+                return
             asked, pause_s = time.monotonic(), RENEW_S
             try:
                 self._renew()
