@@ -84,7 +84,7 @@ addWords({
   "secrets.backup-key": ["Backup key", "备份密钥"],
   "secrets.token": ["Management token", "管理令牌"],
   "secrets.at_least": ["at least", "至少"],
-  "secrets.oldest": [" (oldest of {count})", "（{count} 个中最早的）"],
+  "secrets.oldest": [" (oldest\u00a0of\u00a0{count})", "（{count} 个中最早的）"],
   "secrets.no_token": ["no token has the policy directly", "没有令牌直接拥有该策略"],
   "secrets.show_tokens": ["Show the tokens", "查看令牌"],
   "secrets.at_rest": ["No change is under way.", "没有正在进行的更换。"],
