@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import colorsys
+import re
+
 import pytest
 from playwright.sync_api import Browser, expect
 
@@ -47,3 +50,22 @@ def test_the_head_names_the_time_zone_and_keeps_its_words_on_one_line(browser: B
         expect(line).to_contain_text("UTC+5:30")
         live, pause = (line.get_by_text(word, exact=True).evaluate(BOTTOM_OF_TEXT) for word in ("live", "Pause"))
         assert live == pytest.approx(pause, abs=0.5)
+
+
+def test_no_state_has_the_hue_of_a_link(visitor: Visitor) -> None:
+    def hue(selector: str) -> float:
+        colour = visitor.page.locator(selector).first.evaluate("element => getComputedStyle(element).color")
+        return 360 * colorsys.rgb_to_hsv(*map(int, re.findall(r"\d+", colour)))[0]
+
+    visitor.open()
+    for colours in ("light", "dark"):
+        visitor.page.emulate_media(color_scheme=colours)
+        for state in ("passing", "warning", "critical"):
+            assert abs(hue(f".state.{state}") - hue("td.name a")) > 40, (colours, state)
+
+
+def test_the_start_page_has_a_strip_for_each_troubled_service(visitor: Visitor, agent: Deployment) -> None:
+    troubled = [row["name"] for row in agent.api.get("/v1/console/services").json()["rows"] if row["state"] in ("warning", "critical")]
+    visitor.open()
+    expect(visitor.page.locator(".strips svg:has(.warning, .critical)")).to_have_count(len(troubled))
+    assert sorted(visitor.page.locator(".strips a").all_text_contents()) == sorted(troubled) != []

@@ -35,6 +35,40 @@ export function groups(places) {
   return onPlane(found.map((group) => ({ ...group, vec: middle(group.nodes) })));
 }
 
+/** @typedef {{x: number, y: number}} Point */
+
+/**
+ * Scales the groups to fill a drawing around the origin. A group that would overlap a larger one joins it, and adds "…" to its name.
+ * Returns no group if all are in one LAN: there, the differences are mostly errors of measurement.
+ * @param {Group[]} found @param {Point} size Of the drawing. @param {Point} room What a group needs with its label. @returns {Group[]}
+ */
+export function fitted(found, size, room) {
+  const [across, down] = [extent(found.map(({ x }) => x)), extent(found.map(({ y }) => y))];
+  if (across.length < NEAR_MS) return [];
+  const scale = Math.min((size.x - room.x) / across.length, (size.y - room.y) / down.length);
+  /** @type {Group[]} */
+  const placed = [];
+  const joined = new Set();
+  for (const group of found.toSorted((one, other) => other.nodes.length - one.nodes.length)) {
+    const point = { x: (group.x - across.centre) * scale, y: (group.y - down.centre) * scale };
+    const home = placed.find((other) => overlap(point, other, room));
+    if (home) {
+      home.nodes.push(...group.nodes);
+      joined.add(home);
+    } else placed.push({ ...group, ...point, nodes: [...group.nodes] });
+  }
+  return placed.map((group) => joined.has(group) ? { ...group, name: `${group.name}, …` } : group);
+}
+
+/** Whether two boxes of this size overlap. @param {Point} a @param {Point} b @param {Point} size */
+export const overlap = (a, b, size) => Math.abs(a.x - b.x) < size.x && Math.abs(a.y - b.y) < size.y;
+
+/** @param {number[]} values */
+function extent(values) {
+  const [least, most] = [Math.min(...values), Math.max(...values)];
+  return { centre: (least + most) / 2, length: most - least };
+}
+
 /** @param {Place[]} nodes */
 const middle = (nodes) => nodes[0].vec.map((_, at) => nodes.reduce((sum, node) => sum + node.vec[at], 0) / nodes.length);
 

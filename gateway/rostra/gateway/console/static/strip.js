@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { together, total } from "./health.js";
+import { toService } from "./routes.js";
 import { withQuery } from "./server.js";
 import { duration, moment, now } from "./times.js";
 import { t } from "./words.js";
@@ -27,7 +28,7 @@ const SAID = 8;
 export function history(page, of, usual) {
   const chosen = page.route.query.get("last") ?? "";
   const last = chosen in SPANS ? chosen : usual;
-  const { answer } = page.load(withQuery("/v1/console/history", { dc: page.route.dc, ...of, last }), { every_s: EVERY_S });
+  const { answer } = page.load(pathOf(page, of, last), { every_s: EVERY_S });
   const choice = (/** @type {string} */ span) =>
     h(
       "button",
@@ -38,12 +39,48 @@ export function history(page, of, usual) {
     "div",
     { class: "history" },
     h("span", { class: "choices", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map(choice)),
-    answer ? strip(answer.steps, answer.reaches_ms, now(), SPANS[last] ?? 0) : h("div", { class: "strip quiet" }),
+    knownSince(answer, SPANS[last]),
+    strip(answer, SPANS[last]),
   );
 }
 
-/** @param {Step[]} steps @param {number} reaches_ms @param {number} end_ms @param {number} span_ms */
-function strip(steps, reaches_ms, end_ms, span_ms) {
+/** The strips of several services on one axis of time. @param {Page} page @param {string[]} services @param {string} last */
+export function histories(page, services, last) {
+  const paths = services.map((service) => pathOf(page, { service }, last));
+  // A page may stay open for weeks, so it stops asking about a service that has left the list.
+  for (const path of page.state.histories ?? []) if (!paths.includes(path)) page.forget(path);
+  page.state.histories = paths;
+  const answers = paths.map((path) => page.load(path, { every_s: EVERY_S }).answer);
+  const span_ms = SPANS[last];
+  return services.length > 0 && h(
+    "div",
+    { class: "strips" },
+    services.map((name, at) => [
+      h("a", { key: name, href: toService(name, { last }), "aria-label": `${name}: ${duration(span_ms)}` }, name),
+      strip(answers[at], span_ms),
+    ]),
+    h(
+      "div",
+      { class: "axis quiet" },
+      h("span", null, moment(now() - span_ms)),
+      knownSince(answers[0], span_ms),
+      h("span", null, moment(now())),
+    ),
+  );
+}
+
+/** @param {Page} page @param {Record<string, string>} of @param {string} last */
+const pathOf = (page, of, last) => withQuery("/v1/console/history", { dc: page.route.dc, ...of, last });
+
+/** Says so if the server does not remember the whole span. @param {any} answer @param {number} span_ms */
+const knownSince = (answer, span_ms) =>
+  answer?.reaches_ms > now() - span_ms && h("span", { class: "quiet" }, t("history.from", { time: moment(answer.reaches_ms) }));
+
+/** @param {{steps: Step[], reaches_ms: number} | undefined} answer @param {number} span_ms */
+function strip(answer, span_ms) {
+  if (!answer) return h("div", { class: "strip quiet" });
+  const { steps, reaches_ms } = answer;
+  const end_ms = now();
   const begin_ms = end_ms - span_ms;
   const x = (/** @type {number} */ time_ms) => (Math.min(Math.max(time_ms - begin_ms, 0), span_ms) / span_ms) * WIDTH;
   const most = Math.max(1, ...steps.map((step) => total(step.instances)));
@@ -57,20 +94,17 @@ function strip(steps, reaches_ms, end_ms, span_ms) {
   });
   // A short trouble is not hidden by what came after it.
   drawn.sort((one, other) => Number(other.isWell) - Number(one.isWell));
-  return [
-    reaches_ms > begin_ms && h("span", { class: "quiet" }, t("history.from", { time: moment(reaches_ms) })),
-    h(
-      "svg",
-      {
-        class: "strip",
-        viewBox: `0 0 ${WIDTH} ${HEIGHT}`,
-        preserveAspectRatio: "none",
-        role: "img",
-        "aria-label": inWords(steps, known_ms),
-      },
-      drawn.map(({ shape }) => shape),
-    ),
-  ];
+  return h(
+    "svg",
+    {
+      class: "strip",
+      viewBox: `0 0 ${WIDTH} ${HEIGHT}`,
+      preserveAspectRatio: "none",
+      role: "img",
+      "aria-label": inWords(steps, known_ms),
+    },
+    drawn.map(({ shape }) => shape),
+  );
 }
 
 /** What is wrong stands on top of what is well. @param {import("./health.js").Counts} counts @param {number} x @param {number} width @param {number} most */

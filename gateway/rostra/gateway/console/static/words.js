@@ -426,8 +426,8 @@ const WORDS = {
   "login.title": ["Login", "登录"],
   "login.needed": ["Log in to open this page.", "请登录以打开此页面。"],
   "login.rejected": [
-    "This token is not accepted. It is wrong, has expired or was deleted.",
-    "此令牌不被接受：令牌有误、已过期或已被删除。",
+    "This token is not accepted. It is wrong, expired, deleted, or from another datacenter.",
+    "此令牌不被接受：令牌有误、已过期、已被删除或属于其他数据中心。",
   ],
   "login.token": ["Enter a token", "输入令牌"],
   "login.or_token": ["Or enter a token", "或输入令牌"],
@@ -630,11 +630,12 @@ const WORDS = {
   // Map
   "map.label": ["Groups of nodes by round-trip time", "按往返时间分组的节点"],
   "map.empty": ["Distances need two nodes and about a minute.", "需要两个节点和大约一分钟才能测出距离。"],
-  "map.group": ["{name} · {count} {count|node|nodes}", "{name} · {count} 个节点"],
   "map.note": [
     "The map shows regions, not single machines. Select one for exact times.",
     "地图显示区域而非单台机器。选择一个区域查看具体时间。",
   ],
+  "map.near": ["These nodes are too close to each other for a map.", "这些节点彼此太近，无法绘制地图。"],
+  "map.failed": ["{count} failed", "{count} 个失联"],
   "map.node": ["Node", "节点"],
   "map.compared": ["Compared", "对比"],
   "map.trip": ["Round trip", "往返时间"],
@@ -689,6 +690,8 @@ const WORDS = {
   "now.more": ["The worst {shown} of {count} problems.", "共 {count} 个问题，显示最严重的 {shown} 个。"],
   "now.services": ["{count} {count|service|services}", "{count} 个服务"],
   "now.nodes": ["{count} {count|node|nodes}", "{count} 个节点"],
+  "now.hours": ["The last 6 hours", "最近 6 小时"],
+  "now.more_hours": ["Other services have this on their own pages.", "其他服务的记录见各自的页面。"],
   "now.changes": ["Last changes", "最近变更"],
   "now.no_changes": ["The servers know of no change.", "服务器没有变更记录。"],
   "now.all_changes": ["All changes", "全部变更"],

@@ -1,6 +1,6 @@
 // Nodes by round-trip time: groups on a plane, and the distances from one node as bars.
 
-import { groups, roundTrip } from "../distances.js";
+import { fitted, groups, overlap, roundTrip } from "../distances.js";
 import { h } from "../dom.js";
 import { hiddenNotice, mark, nothingIn, select, table } from "../parts.js";
 import { toNode } from "../routes.js";
@@ -13,9 +13,11 @@ import { t } from "../words.js";
 
 const EVERY_S = 30;
 const NEAREST = 40;
-const WIDTH = 900;
-const HEIGHT = 420;
-const MARGIN = 90;
+const SIZE = { x: 900, y: 420 };
+/** What a group needs with its label, and what a time on a line needs. */
+const ROOM = { x: 170, y: 100 };
+const TIME_ROOM = { x: 56, y: 18 };
+const MOST_LETTERS = 18;
 const MOST_LINES = 12;
 
 /** @type {import("../app.js").PageModule} */
@@ -29,13 +31,15 @@ export default {
     if (places.length < 2) {
       return [hiddenNotice(answer), h("p", { class: "empty" }, !places.length ? nothingIn(answer, t("map.empty")) : t("map.empty"))];
     }
-    if (page.state.nodes !== places) Object.assign(page.state, { nodes: places, groups: groups(places) });
+    if (page.state.nodes !== places) Object.assign(page.state, { nodes: places, groups: fitted(groups(places), SIZE, ROOM) });
     const from = places.find((place) => place.name === page.route.query.get("node")) ?? places[0];
     /** @type {Group[]} */
     const found = page.state.groups;
     return [
       hiddenNotice(answer),
-      found.length > 1 && [plane(page, found, from), h("p", { class: "foot" }, t("map.note"))],
+      found.length > 1
+        ? h("div", { class: "wide-only" }, plane(page, found, from), h("p", { class: "foot" }, t("map.note")))
+        : h("p", { class: "foot" }, t("map.near")),
       distances(page, places, from),
     ];
   },
@@ -43,40 +47,50 @@ export default {
 
 /** @param {Page} page @param {Group[]} found @param {Place} from */
 function plane(page, found, from) {
-  const spread = Math.max(
-    1,
-    ...found.map((group) => Math.max(Math.abs(group.x) / (WIDTH / 2 - MARGIN), Math.abs(group.y) / (HEIGHT / 2 - 50))),
-  );
-  const at = (/** @type {Group} */ group) => ({ x: WIDTH / 2 + group.x / spread, y: HEIGHT / 2 + group.y / spread });
-  const lines = pairs(found)
-    .slice(0, MOST_LINES)
-    .map(({ a, b, ms }) => {
-      const [start, end] = [at(a), at(b)];
-      return [
-        h("line", { x1: start.x, y1: start.y, x2: end.x, y2: end.y }),
-        h("text", { class: "quiet", x: (start.x + end.x) / 2, y: (start.y + end.y) / 2 - 4 }, `${Math.round(ms)} ms`),
-      ];
-    });
   const discs = found.map((group) => {
-    const { x, y } = at(group);
+    const { x, y } = group;
     const state = worst(group.nodes);
     const choose = () => page.ask({ node: group.nodes[0].name });
-    const words = t("map.group", { name: group.name, count: group.nodes.length });
+    const failed = group.nodes.filter((node) => node.state === "critical").length;
+    const counts = [t("now.nodes", { count: group.nodes.length }), failed && t("map.failed", { count: failed })].filter(Boolean).join(", ");
     return h(
       "g",
       {
         class: `group ${state}${group.nodes.includes(from) ? " chosen" : ""}`,
         tabindex: 0,
         role: "button",
-        "aria-label": words,
+        "aria-label": `${group.name} ${counts}`,
         onclick: choose,
         onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Enter" && choose(),
       },
-      h("circle", { cx: x, cy: y, r: 12 + 4 * Math.log10(group.nodes.length) }),
-      h("text", { x, y: y + 34 }, words),
+      h("circle", { cx: x, cy: y, r: 10 + 3 * Math.log10(group.nodes.length) }),
+      h("text", { x, y: y - 28 }, group.name.length > MOST_LETTERS ? `${group.name.slice(0, MOST_LETTERS - 1)}…` : group.name),
+      h("text", { class: "quiet", x, y: y + 36 }, counts),
     );
   });
-  return h("svg", { class: "map", viewBox: `0 0 ${WIDTH} ${HEIGHT}`, "aria-label": t("map.label") }, lines, discs);
+  const height = 2 * Math.max(...found.map(({ y }) => Math.abs(y))) + ROOM.y;
+  return h(
+    "svg",
+    { class: "map", viewBox: `${-SIZE.x / 2} ${-height / 2} ${SIZE.x} ${height}`, "aria-label": t("map.label") },
+    lines(found),
+    discs,
+  );
+}
+
+/** Lines between groups with their round-trip times. A line is left out if its time would cover other text. @param {Group[]} found */
+function lines(found) {
+  const clearance = { x: (ROOM.x + TIME_ROOM.x) / 2, y: (ROOM.y + TIME_ROOM.y) / 2 };
+  /** @type {{a: Group, b: Group, ms: number, x: number, y: number}[]} */
+  const shown = [];
+  for (const { a, b, ms } of pairs(found)) {
+    const middle = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
+    const covers = found.some((group) => overlap(middle, group, clearance)) || shown.some((time) => overlap(middle, time, TIME_ROOM));
+    if (!covers && shown.length < MOST_LINES) shown.push({ a, b, ms, ...middle });
+  }
+  return [
+    shown.map(({ a, b }) => h("line", { x1: a.x, y1: a.y, x2: b.x, y2: b.y })),
+    shown.map(({ x, y, ms }) => h("text", { class: "quiet", x, y: y + 4 }, `${Math.round(ms)} ms`)),
+  ];
 }
 
 /** The nearest pairs first: they say most about where a request should go. @param {Group[]} found */
@@ -97,7 +111,7 @@ function distances(page, places, from) {
   const rows = places.filter((place) => place !== from).map((place) => ({ ...place, ms: roundTrip(from, place) }));
   rows.sort((one, other) => one.ms - other.ms);
   const shown = rows.slice(0, NEAREST);
-  const longest = shown.at(-1)?.ms ?? 1;
+  const longest = shown.at(-1)?.ms || 1;
   const names = /** @type {[string, string][]} */ (places.map(({ name }) => [name, name]).sort());
   const columns = [
     {

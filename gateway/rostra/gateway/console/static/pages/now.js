@@ -5,11 +5,15 @@ import { total } from "../health.js";
 import { badge, begun, firstService, hides, loadStatus, mark, nothingIn, subjectOf, table } from "../parts.js";
 import { to, toNode, toService } from "../routes.js";
 import { agent } from "../server.js";
+import { histories } from "../strip.js";
 import { duration, exactly, moment, now, start } from "../times.js";
 import { hasWords, number, t } from "../words.js";
 import { line } from "./changes.js";
 
 /** @typedef {import("../app.js").Page} Page */
+
+/** Each strip is a request, for which a server reads its latest changes. */
+const MOST_STRIPS = 10;
 
 /** @type {import("../app.js").PageModule} */
 export default {
@@ -32,6 +36,7 @@ export default {
       count > shown && h("p", { class: "foot" }, t("now.more", { shown, count })),
       note && h("p", { class: "foot" }, note),
       h("p", { class: "facts" }, counts("services", services), counts("nodes", nodes)),
+      lastHours(page, rows),
       h("h2", null, t("now.changes")),
       changes.length
         ? h("ol", { class: "changes" }, changes.map(line))
@@ -40,6 +45,14 @@ export default {
     ];
   },
 };
+
+/** A strip for each service that a problem names, the worst first. @param {Page} page @param {any[]} problems */
+function lastHours(page, problems) {
+  const names = [...new Set([...problems.map((row) => row.service), ...problems.flatMap((row) => row.reduced_services)])].filter(Boolean);
+  const strips = histories(page, names.slice(0, MOST_STRIPS), "6h");
+  const more = names.length > MOST_STRIPS && h("p", { class: "foot" }, t("now.more_hours"));
+  return h("div", { key: "hours" }, strips && [h("h2", null, t("now.hours")), strips, more]);
+}
 
 /** The whole in a sentence. @param {Page} page */
 function heading(page) {
