@@ -77,7 +77,7 @@ def test_a_page_that_cannot_start_says_so(visitor: Visitor) -> None:
     def change_script(route: Route) -> None:
         """Then the page's policy forbids it."""
         answer = route.fetch()
-        route.fulfill(response=answer, body=answer.text().replace("start(head);", "start(head); "))
+        route.fulfill(response=answer, body=answer.text().replace("start(head, gate);", "start(head, gate); "))
 
     visitor.allow("Content Security Policy")
     visitor.page.route("**/ui/", change_script)

@@ -17,7 +17,8 @@ def test_the_first_page_and_all_of_them_are_small(browser: Browser, agent: Deplo
     with browser.new_context() as nothing_in_its_cache, visiting(nothing_in_its_cache, agent.http_address) as visitor:
         received = Received(visitor.page)
         visitor.open()
-        expect(visitor.page.locator("header .status a")).to_be_visible()  # the last answer that the first page asks for
+        expect(visitor.page.locator("header .status a")).to_be_visible()
+        expect(visitor.page.locator(".strips svg")).to_have_count(2)  # the last answers that the first page asks for
         first = received.kilobytes
         assert 20 < first < FIRST_KB
         for name in (*MENU, "Services", "web", "web-1", "Nodes", "app-1"):

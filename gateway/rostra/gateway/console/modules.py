@@ -5,6 +5,7 @@ A joined module is a function that returns its exports, so its other names stay 
 They find the modules of others in ``$modules``, and pages add themselves to ``$pages``.
 
 This is for modules as ``deno fmt`` writes them: each ``import`` and ``export`` begins a line. They must not import each other in a circle.
+A template literal must not span lines.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ PAGES: Final = "pages/"
 
 _COMMENT: Final = re.compile(r"^[ \t]*(?://.*|/\*(?:[^*]|\*(?!/))*\*/[ \t]*)\n", re.MULTILINE)
 """A comment with nothing else on its lines."""
+_INDENT: Final = re.compile(r"^ +", re.MULTILINE)
 _IMPORT: Final = re.compile(r'^import (?:(\{[^}]*\}) from )?"(\.{1,2}/[^"]+)";\n', re.MULTILINE)
 _EXPORT: Final = re.compile(r"^export ((?:const|class|function|async function) (\w+))", re.MULTILINE)
 _DEFAULT: Final = "export default "
@@ -29,7 +31,7 @@ _DEFAULT_NAME: Final = "$default"
 
 
 def joined(sources: Mapping[str, str]) -> dict[str, str]:
-    """The scripts, by path: ``COMMON``, ``MAIN`` and those in ``PAGES``. Comments on lines of their own are left out."""
+    """The scripts, by path: ``COMMON``, ``MAIN`` and those in ``PAGES``. Indentation and comments on their own lines are left out."""
     imports = {name: [_target(name, reference) for _, reference in _IMPORT.findall(source)] for name, source in sources.items()}
     pages = [name for name in sources if name.startswith(PAGES)]
     users = Counter(module for page in pages for module in _with_imports([page], imports))
@@ -70,7 +72,7 @@ def _function(name: str, source: str) -> str:
     """The module as a constant with its exports."""
     exports = [exported for _, exported in _EXPORT.findall(source)]
     body = _IMPORT.sub(lambda found: _constants(name, *found.groups()), _COMMENT.sub("", source).lstrip())
-    body = _EXPORT.sub(r"\1", body)
+    body = _INDENT.sub("", _EXPORT.sub(r"\1", body))
     if f"\n{_DEFAULT}" in body:
         body = body.replace(f"\n{_DEFAULT}", f"\nconst {_DEFAULT_NAME} = ")
         exports.append(_DEFAULT_NAME)

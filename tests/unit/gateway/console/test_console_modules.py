@@ -23,7 +23,7 @@ def test_what_the_main_script_and_several_pages_import_is_there_once() -> None:
     scripts = joined(MODULES)
     assert scripts["common.js"].splitlines() == [
         "globalThis.$pages = {};",
-        "const $app = (() => {", "const SIZE = 1;", "async function go() {", "  f(`${SIZE}`); // do", "}", "return { go };", "})();",
+        "const $app = (() => {", "const SIZE = 1;", "async function go() {", "f(`${SIZE}`); // do", "}", "return { go };", "})();",
         "const $both = (() => {", "const SIZE = 2;", "class Both {}", "return { Both };", "})();",
         "globalThis.$modules = { $app, $both };",
     ]  # fmt: skip
@@ -58,3 +58,4 @@ def test_the_scripts_of_the_console_can_be_in_a_page() -> None:
     assert len(scripts) > 10
     for name, script in scripts.items():
         assert not re.search(r"^(?:import|export)\b|</script|<!--", script, re.MULTILINE | re.IGNORECASE), name
+        assert not [line for line in script.splitlines() if line.count("`") % 2], "a template literal would lose its indentation"

@@ -1,11 +1,6 @@
-// Round-trip times from network coordinates (Vivaldi): distances, groups of near nodes, and their places on a plane. Pure.
+// Round-trip times from network coordinates (Vivaldi). Pure.
 
 /** @typedef {{name: string, state: string, zone: string, vec: number[], height: number, adjustment: number}} Place */
-/** @typedef {{name: string, nodes: Place[], vec: number[], x: number, y: number}} Group */
-
-const NEAR_MS = 8;
-const MOST_GROUPS = 40;
-const TURNS = 60;
 
 /** The estimated round trip between two nodes in milliseconds. @param {Place} a @param {Place} b */
 export function roundTrip(a, b) {
@@ -15,92 +10,4 @@ export function roundTrip(a, b) {
 }
 
 /** @param {number[]} a @param {number[]} b */
-const apart = (a, b) => Math.hypot(...a.map((value, at) => value - b[at]));
-
-/** Nodes by zone; those without one by nearness. @param {Place[]} places @returns {Group[]} */
-export function groups(places) {
-  /** @type {Map<string, Place[]>} */
-  const zones = new Map();
-  /** @type {Place[][]} */
-  const near = [];
-  for (const place of places) {
-    if (place.zone) zones.set(place.zone, [...(zones.get(place.zone) ?? []), place]);
-    else {
-      const home = near.find((group) => apart(group[0].vec, place.vec) < NEAR_MS) ?? (near.length < MOST_GROUPS ? undefined : near.at(-1));
-      home ? home.push(place) : near.push([place]);
-    }
-  }
-  const named = [...zones].map(([name, nodes]) => ({ name, nodes }));
-  const found = [...named, ...near.map((nodes) => ({ name: nodes[0].name, nodes }))];
-  return onPlane(found.map((group) => ({ ...group, vec: middle(group.nodes) })));
-}
-
-/** @typedef {{x: number, y: number}} Point */
-
-/**
- * Scales the groups to fill a drawing around the origin. A group that would overlap a larger one joins it, and adds "…" to its name.
- * Returns no group if all are in one LAN: there, the differences are mostly errors of measurement.
- * @param {Group[]} found @param {Point} size Of the drawing. @param {Point} room What a group needs with its label. @returns {Group[]}
- */
-export function fitted(found, size, room) {
-  const [across, down] = [extent(found.map(({ x }) => x)), extent(found.map(({ y }) => y))];
-  if (across.length < NEAR_MS) return [];
-  const scale = Math.min((size.x - room.x) / across.length, (size.y - room.y) / down.length);
-  /** @type {Group[]} */
-  const placed = [];
-  const joined = new Set();
-  for (const group of found.toSorted((one, other) => other.nodes.length - one.nodes.length)) {
-    const point = { x: (group.x - across.centre) * scale, y: (group.y - down.centre) * scale };
-    const home = placed.find((other) => overlap(point, other, room));
-    if (home) {
-      home.nodes.push(...group.nodes);
-      joined.add(home);
-    } else placed.push({ ...group, ...point, nodes: [...group.nodes] });
-  }
-  return placed.map((group) => joined.has(group) ? { ...group, name: `${group.name}, …` } : group);
-}
-
-/** Whether two boxes of this size overlap. @param {Point} a @param {Point} b @param {Point} size */
-export const overlap = (a, b, size) => Math.abs(a.x - b.x) < size.x && Math.abs(a.y - b.y) < size.y;
-
-/** @param {number[]} values */
-function extent(values) {
-  const [least, most] = [Math.min(...values), Math.max(...values)];
-  return { centre: (least + most) / 2, length: most - least };
-}
-
-/** @param {Place[]} nodes */
-const middle = (nodes) => nodes[0].vec.map((_, at) => nodes.reduce((sum, node) => sum + node.vec[at], 0) / nodes.length);
-
-/** Places the groups along the two directions in which they differ most. @param {Omit<Group, "x" | "y">[]} found @returns {Group[]} */
-function onPlane(found) {
-  const centre = found[0]?.vec.map((_, at) => found.reduce((sum, group) => sum + group.vec[at], 0) / found.length) ?? [];
-  let points = found.map((group) => group.vec.map((value, at) => value - centre[at]));
-  /** @type {number[][]} */
-  const axes = [];
-  for (let axis = 0; axis < 2; axis++) {
-    const direction = mainDirection(points);
-    axes.push(points.map((point) => dot(point, direction)));
-    points = points.map((point) => point.map((value, at) => value - dot(point, direction) * direction[at]));
-  }
-  return found.map((group, at) => ({ ...group, x: axes[0][at], y: axes[1][at] }));
-}
-
-/** By power iteration. @param {number[][]} points */
-function mainDirection(points) {
-  let direction = (points[0] ?? []).map((_, at) => 1 / (at + 1));
-  for (let turn = 0; turn < TURNS; turn++) {
-    const next = direction.map(() => 0);
-    for (const point of points) {
-      const share = dot(point, direction);
-      point.forEach((value, at) => (next[at] += share * value));
-    }
-    const length = Math.hypot(...next);
-    if (length < 1e-9) return direction.map(() => 0);
-    direction = next.map((value) => value / length);
-  }
-  return direction;
-}
-
-/** @param {number[]} a @param {number[]} b */
-const dot = (a, b) => a.reduce((sum, value, at) => sum + value * b[at], 0);
+export const apart = (a, b) => Math.hypot(...a.map((value, at) => value - b[at]));

@@ -690,6 +690,7 @@ const WORDS = {
   "now.more": ["The worst {shown} of {count} problems.", "共 {count} 个问题，显示最严重的 {shown} 个。"],
   "now.services": ["{count} {count|service|services}", "{count} 个服务"],
   "now.nodes": ["{count} {count|node|nodes}", "{count} 个节点"],
+  "now.to_keys": ["Open the keys that this token may read", "打开此令牌可读的键"],
   "now.hours": ["The last 6 hours", "最近 6 小时"],
   "now.more_hours": ["Other services have this on their own pages.", "其他服务的记录见各自的页面。"],
   "now.changes": ["Last changes", "最近变更"],

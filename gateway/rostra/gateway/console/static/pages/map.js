@@ -1,14 +1,15 @@
 // Nodes by round-trip time: groups on a plane, and the distances from one node as bars.
 
-import { fitted, groups, overlap, roundTrip } from "../distances.js";
+import { roundTrip } from "../distances.js";
 import { h } from "../dom.js";
+import { fitted, groups, overlap } from "../groups.js";
 import { hiddenNotice, mark, nothingIn, select, table } from "../parts.js";
 import { toNode } from "../routes.js";
 import { withQuery } from "../server.js";
 import { t } from "../words.js";
 
 /** @typedef {import("../app.js").Page} Page */
-/** @typedef {import("../distances.js").Group} Group */
+/** @typedef {import("../groups.js").Group} Group */
 /** @typedef {import("../distances.js").Place} Place */
 
 const EVERY_S = 30;
@@ -68,10 +69,11 @@ function plane(page, found, from) {
       h("text", { class: "quiet", x, y: y + 36 }, counts),
     );
   });
-  const height = 2 * Math.max(...found.map(({ y }) => Math.abs(y))) + ROOM.y;
+  const top = Math.min(...found.map(({ y }) => y)) - ROOM.y / 2;
+  const height = Math.max(...found.map(({ y }) => y)) + ROOM.y / 2 - top;
   return h(
     "svg",
-    { class: "map", viewBox: `${-SIZE.x / 2} ${-height / 2} ${SIZE.x} ${height}`, "aria-label": t("map.label") },
+    { class: "map", viewBox: `${-SIZE.x / 2} ${top} ${SIZE.x} ${height}`, "aria-label": t("map.label") },
     lines(found),
     discs,
   );
@@ -129,6 +131,7 @@ function distances(page, places, from) {
     {
       title: t("map.compared"),
       class: "distance",
+      narrow: false,
       cell: (/** @type {any} */ row) => h("span", { class: "bar", style: { width: `${Math.max(0.5, (100 * row.ms) / longest)}%` } }),
     },
   ];

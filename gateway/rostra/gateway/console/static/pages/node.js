@@ -43,7 +43,7 @@ export default {
         { class: "facts" },
         h("b", { class: "code" }, node.address),
         h("span", null, nodeAgent(node)),
-        h("span", null, t("instance.since"), " ", start(node.since_ms)),
+        node.since_ms > 0 && h("span", null, t("instance.since"), " ", start(node.since_ms)),
         metaList(node.meta),
       ),
       node &&

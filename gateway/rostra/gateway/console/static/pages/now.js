@@ -3,6 +3,7 @@
 import { h } from "../dom.js";
 import { total } from "../health.js";
 import { badge, begun, firstService, hides, loadStatus, mark, nothingIn, subjectOf, table } from "../parts.js";
+import { readable } from "../rights.js";
 import { to, toNode, toService } from "../routes.js";
 import { agent } from "../server.js";
 import { histories } from "../strip.js";
@@ -28,7 +29,7 @@ export default {
     const rows = [...all.filter(({ state }) => state === "critical"), ...all.filter(({ state }) => state !== "critical")];
     const note = unlisted(page.data);
     return [
-      !total(services) && firstService(page.data),
+      !total(services) && (readsOnlyKeys(page) ? h("p", null, h("a", { href: to("kv/") }, t("now.to_keys"))) : firstService(page.data)),
       rows.length > 0 &&
       table(COLUMNS, begun(page, rows), (row) => JSON.stringify([row.service, row.node, row.certificate, row.subject]), {
         label: t("now.problems"),
@@ -45,6 +46,9 @@ export default {
     ];
   },
 };
+
+/** Whether the token may read keys, but no service. @param {Page} page */
+const readsOnlyKeys = (page) => readable(page)?.includes("key") && !readable(page)?.includes("service");
 
 /** A strip for each service that a problem names, the worst first. @param {Page} page @param {any[]} problems */
 function lastHours(page, problems) {

@@ -2,9 +2,9 @@
 
 import { explain } from "../app.js";
 import { h } from "../dom.js";
-import { tokenForm } from "../gate.js";
+import { needsLogin, tokenForm } from "../gate.js";
 import { shortcuts } from "../head.js";
-import { forgetToken, isLoggedIn } from "../login.js";
+import { forgetToken, isLoggedIn, loginButtons } from "../login.js";
 import { select, SELF, tokenName } from "../parts.js";
 import { to } from "../routes.js";
 import { agent, apiAddress, token } from "../server.js";
@@ -76,7 +76,11 @@ function chooseTheme(name) {
 /** @param {Page} page */
 function tokenField(page) {
   const forget = token.get() && h("button", { type: "button", onclick: forgetToken }, t(isLoggedIn() ? "login.out" : "settings.forget"));
-  return row(t("settings.token"), [whose(page), tokenForm(() => page.forget(), forget)]);
+  return row(t("settings.token"), [
+    whose(page),
+    h("div", { class: "actions" }, needsLogin(page) && loginButtons(page)),
+    tokenForm(() => page.forget(), forget),
+  ]);
 }
 
 /** Whose token is in use. @param {Page} page */

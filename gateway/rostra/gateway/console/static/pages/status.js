@@ -35,5 +35,5 @@ const SERVICES = [
   { title: t("status.roles"), class: "name", cell: ({ roles }) => roles.join(", ") },
   { title: t("cluster.version"), named: true, cell: ({ version }) => version },
   { title: "PID", class: "number", narrow: false, cell: ({ pid }) => pid ? String(pid) : "" },
-  { title: t("service.address"), class: "sentences", narrow: "under", cell: ({ address }) => address },
+  { title: t("service.address"), narrow: "under", cell: ({ address }) => address },
 ];
