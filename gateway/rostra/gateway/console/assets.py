@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.gateway.console.events import Event
-from rostra.gateway.console.modules import PAGES, joined
+from rostra.gateway.console.modules import PAGES, compact, joined
 from rostra.gateway.http.compression import BEST, part
 
 STATIC: Final = Path(__file__).parent / "static"
@@ -51,7 +51,7 @@ class Assets:
         paths = {path.relative_to(folder).as_posix(): path for path in sorted(folder.rglob("*")) if path.suffix in MEDIA_TYPES}
         sources = {name: path.read_text("utf-8") for name, path in paths.items() if path.suffix == SCRIPT}
         scripts = {name: script.encode() for name, script in joined(sources).items()}
-        style = paths.pop(STYLE).read_bytes()
+        style = compact(paths.pop(STYLE).read_text("utf-8")).encode()
         images = {name: path.read_bytes() for name, path in paths.items() if path.suffix != SCRIPT}
         self.inline: Mapping[str, Inline] = {STYLE: _inline(b"<style>", style, b"</style>\n")} | {
             name: _inline(b'<script type="module">', script, b"</script>\n") for name, script in scripts.items()

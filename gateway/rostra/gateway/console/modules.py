@@ -31,7 +31,7 @@ _DEFAULT_NAME: Final = "$default"
 
 
 def joined(sources: Mapping[str, str]) -> dict[str, str]:
-    """The scripts, by path: ``COMMON``, ``MAIN`` and those in ``PAGES``. Indentation and comments on their own lines are left out."""
+    """The scripts, by path: ``COMMON``, ``MAIN`` and those in ``PAGES``."""
     imports = {name: [_target(name, reference) for _, reference in _IMPORT.findall(source)] for name, source in sources.items()}
     pages = [name for name in sources if name.startswith(PAGES)]
     users = Counter(module for page in pages for module in _with_imports([page], imports))
@@ -49,6 +49,11 @@ def joined(sources: Mapping[str, str]) -> dict[str, str]:
         MAIN: script(MAIN),
         **{page: f"{script(page)}$pages.{Path(page).stem} = {_variable(page)}.{_DEFAULT_NAME};\n" for page in pages},
     }
+
+
+def compact(source: str) -> str:
+    """A script or stylesheet without indentation, and without comments on lines of their own."""
+    return _INDENT.sub("", _COMMENT.sub("", source)).lstrip()
 
 
 def _with_imports(names: Iterable[str], imports: Mapping[str, Sequence[str]]) -> list[str]:
@@ -71,8 +76,8 @@ def _with_imports(names: Iterable[str], imports: Mapping[str, Sequence[str]]) ->
 def _function(name: str, source: str) -> str:
     """The module as a constant with its exports."""
     exports = [exported for _, exported in _EXPORT.findall(source)]
-    body = _IMPORT.sub(lambda found: _constants(name, *found.groups()), _COMMENT.sub("", source).lstrip())
-    body = _INDENT.sub("", _EXPORT.sub(r"\1", body))
+    body = _IMPORT.sub(lambda found: _constants(name, *found.groups()), compact(source))
+    body = _EXPORT.sub(r"\1", body)
     if f"\n{_DEFAULT}" in body:
         body = body.replace(f"\n{_DEFAULT}", f"\nconst {_DEFAULT_NAME} = ")
         exports.append(_DEFAULT_NAME)
