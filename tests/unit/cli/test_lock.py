@@ -94,6 +94,10 @@ def fragile(monkeypatch: pytest.MonkeyPatch) -> Iterator[Agent]:
         agent.is_over.set()
         server.shutdown()
         thread.join()
+    monkeypatch.setattr(lock_recipe, "RETRY_S", 0.0)
+    for left in threading.enumerate():  # they would use what later tests replace
+        if left.name in ("_keep", "_hold"):
+            left.join()
 
 
 RUN = ("lock", "-verbose", "-shell=false", "l", "sleep", "60")
@@ -122,7 +126,7 @@ def test_the_program_ends_when_the_session_has(run: Rostra, fragile: Agent) -> N
 
 def test_a_lock_that_is_delayed_is_tried_again_when_the_agent_says(run: Rostra, fragile: Agent, monkeypatch: pytest.MonkeyPatch) -> None:
     slept: list[float] = []
-    earlier, sleep = set(threading.enumerate()), time.sleep  # threads of the commands of other tests may still run
+    earlier, sleep = set(threading.enumerate()), time.sleep  # threads of other tests may still run
     monkeypatch.setattr(lock_recipe.time, "sleep", lambda pause: (sleep if threading.current_thread() in earlier else slept.append)(pause))
     fragile.renewals = [200] * 1000
     fragile.delays = ["4.2", "0.5"]
