@@ -34,20 +34,20 @@ KEPT_S: Final = 24 * 3600
 
 def archive() -> Path:
     """Returns the image of the present sources, for ``podman load`` or ``ctr images import``. Call it first outside of the namespaces."""
-    return _cached(f"rostra-{_digest(*sources())}.tar", _build)
+    return cached(f"rostra-{_digest(*sources())}.tar", _build)
 
 
 def base() -> Path:
     """Returns the stand-in for the image in ``FROM``, as an archive with that name."""
-    return _cached(f"{base_name().replace(':', '-')}.tar", _make_base)
+    return cached(f"{base_name().replace(':', '-')}.tar", _make_base)
 
 
 def wheels() -> Path:
     """Returns a folder with all that the Dockerfile installs."""
-    return _cached(f"wheels-{_digest(DOCKER / 'constraints.txt', DOCKER / 'Dockerfile')}", _download_wheels)
+    return cached(f"wheels-{_digest(DOCKER / 'constraints.txt', DOCKER / 'Dockerfile')}", _download_wheels)
 
 
-def _cached(name: str, make: Callable[[Path], None]) -> Path:
+def cached(name: str, make: Callable[[Path], None]) -> Path:
     """``make`` writes a file or folder, which gets its name when it is complete."""
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / f"{name}.lock").open("w") as lock:
@@ -74,7 +74,7 @@ def _make_debian(target: Path) -> None:
 
 
 def _make_base(target: Path) -> None:
-    files = _cached(target.name.removesuffix(".tar.new"), _make_debian)
+    files = cached(target.name.removesuffix(".tar.new"), _make_debian)
     _with_buildah(
         'made=$(buildah from scratch) && buildah add "$made" "$1" / && buildah config --env PATH=/usr/local/bin:/usr/sbin:/usr/bin "$made" '
         '&& buildah commit --format docker "$made" "docker-archive:$2:$3"',

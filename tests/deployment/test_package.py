@@ -1,0 +1,260 @@
+"""The files of ``deploy/release``, and its Debian package under real systemd.
+
+``ROSTRA_RELEASE`` names the folder of a release. Without it, the tests build one from the checkout, which must be clean.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tarfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+import yaml
+
+from rostra.version import VERSION
+from tests.support.waiting import Stopwatch, eventually
+
+from ..interop.stack.isolation import ROOT, in_namespaces, own_folder
+from .kubernetes import BINARIES
+from .machines import Machine, booted, debian, link
+
+pytestmark = pytest.mark.timeout(3600)
+
+IMAGE: Final = "registry.example:5000/rostra"
+HELM: Final = BINARIES / "helm"
+NEXT: Final = "99.0.0"
+ADMIN: Final = ". secrets/admin.env; "
+CURL: Final = ADMIN + 'curl -fsS -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" '
+DIG: Final = "dig @127.0.0.1 -p 8600 +short "
+UPGRADE: Final = "dpkg --install next.deb"
+CLIENT_ROLES: Final = ("rostra@gossip", "rostra@local", "rostra@dns", "rostra@gateway")
+SERVER_ROLES: Final = (*CLIENT_ROLES, "rostra@consensus", "rostra@catalog")
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    with pytest.MonkeyPatch.context() as patch:
+        if "ROSTRA_RELEASE" not in os.environ:
+            folder = tmp_path_factory.mktemp("release")
+            patch.setenv("PATH", f"{Path(sys.executable).parent}:{HELM.parent}", prepend=":")
+            subprocess.run([ROOT / "deploy/release", folder, "-image", IMAGE], check=True)
+            assert chart_values(folder)["image"]["repository"] == IMAGE
+            patch.setenv("ROSTRA_RELEASE", str(folder))  # for the pytest in the namespaces
+        yield Path(os.environ["ROSTRA_RELEASE"]).resolve()
+
+
+def chart_values(release: Path) -> Any:
+    return yaml.safe_load(subprocess.check_output([HELM, "show", "values", release / f"rostra-{VERSION}.tgz"]))
+
+
+def package(release: Path) -> Path:
+    (file,) = release.glob(f"rostra_{VERSION}*.deb")
+    return file
+
+
+def test_a_release_has_every_file_with_its_checksum(release: Path) -> None:
+    checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=release, text=True)
+    archives = {f"rostra-{VERSION}{end}" for end in ("-py3-none-any.whl", ".tar.gz", ".tgz", "-site.tar.gz")}
+    assert set(re.findall("(.+): OK", checked)) == {*archives, package(release).name, "LICENSES.txt"}
+    with tarfile.open(release / f"rostra-{VERSION}-site.tar.gz") as site:
+        assert "site/index.html" in site.getnames()
+
+
+def test_every_bundled_library_is_listed_with_a_licence(release: Path) -> None:
+    rows = (release / "LICENSES.txt").read_text().split("\n\n")[1]
+    pinned = re.findall(r"(?m)^(\S+)==(\S+)", (ROOT / "deploy/docker/constraints.txt").read_text())
+    assert sorted(re.findall(r"(?m)^(\S+) +(\S+) +\S", rows)) == sorted(pinned)
+
+
+def test_lintian_finds_no_unexplained_error(release: Path) -> None:
+    subprocess.run(["lintian", "--fail-on", "error", package(release)], check=True)
+
+
+@dataclass
+class Cluster:
+    server: Machine
+    client: Machine
+    session: str = ""
+    """The session that holds the lock ``jobs/leader`` on the client."""
+
+    def members(self) -> dict[str, list[str]]:
+        """Returns the status, type and version of each node."""
+        rows = [line.split() for line in self.server.run(ADMIN + "rostra members").splitlines()[1:]]
+        return {row[0]: row[2:5] for row in rows}
+
+    def take_lock(self) -> None:
+        self.session = eventually(lambda: json.loads(self.client.run(CURL + "-X PUT localhost:8500/v1/session/create"))["ID"], 30)
+        eventually(lambda: self.client.run(CURL + f"-X PUT -d mine localhost:8500/v1/kv/jobs/leader?acquire={self.session}") == "true", 60)
+
+    def holder(self) -> str:
+        return str(json.loads(self.server.run(CURL + "localhost:8500/v1/kv/jobs/leader"))[0].get("Session", ""))
+
+    def assert_restart_keeps_lock(self, command: str, *units: str) -> None:
+        before = [self.client.show("MainPID", unit) for unit in units]
+        said = self.client.run(command)
+        wait_until_serving(self.client, *units)
+        assert not {self.client.show("MainPID", unit) for unit in units} & set(before), said
+        eventually(lambda: self.members()["client"] == ["alive", "client", NEXT], 30)
+        stopped, started = (int(self.client.show(f"Active{edge}TimestampMonotonic", units[0])) for edge in ("Exit", "Enter"))
+        print(f"{units[0]} restarted in {(started - stopped) / 1e6:.1f} s")
+        assert self.holder() == self.session
+        assert self.server.run(DIG + "web.service.consul") == "10.0.0.2"
+
+
+def wait_until_serving(machine: Machine, *units: str) -> None:
+    eventually(lambda: all(machine.show("StatusText", unit).startswith("Serving") for unit in units), 90)
+
+
+def assert_upgrade_restarts_nothing(machine: Machine, reason: str, *units: str) -> None:
+    before = [machine.show("MainPID", unit) for unit in units]
+    said = machine.run(UPGRADE)
+    assert reason in said
+    assert [machine.show("MainPID", unit) for unit in units] == before
+    assert machine.run(f"head -1 {re.findall('file://(.+)', said)[0]}") == "# Upgrades"
+
+
+@partial(in_namespaces, prepare=debian)
+def test_the_package_from_installation_to_purge(release: Path) -> None:
+    folder = own_folder()
+    shared = folder / "shared"
+    shared.mkdir()
+    shutil.copy(package(release), shared / "rostra.deb")
+    make_next_version(shared)
+    with booted(folder / "server", shared) as server, booted(folder / "client", shared) as client:
+        cluster = Cluster(server, client)
+        for scene in (
+            an_installation_by_pip_is_not_overwritten,
+            installing_needs_no_network_and_starts_nothing,
+            the_program_is_compiled_and_ignores_other_packages,
+            a_new_cluster_gives_the_answers_of_the_tutorial,
+            an_upgrade_does_not_restart_a_server,
+            an_upgrade_and_a_restart_keep_the_lock_of_a_client,
+            a_client_that_could_not_start_again_is_not_restarted,
+            a_stopped_client_leaves_and_an_upgrade_does_not_start_it,
+            the_same_holds_with_a_process_for_each_role,
+            removal_and_purge_keep_the_data,
+        ):
+            watch = Stopwatch()
+            scene(cluster)
+            print(f"{scene.__name__}: {watch.elapsed_s:.0f} s")
+
+
+def make_next_version(shared: Path) -> None:
+    script = f"""
+        dpkg-deb --raw-extract rostra.deb next
+        sed -i 's/^Version: .*/Version: {NEXT}/' next/DEBIAN/control
+        sed -i 's/^VERSION = .*/VERSION = "{NEXT}"/' next/opt/rostra/lib/*/site-packages/rostra/version.py
+        dpkg-deb -Znone --build next next.deb
+    """
+    subprocess.run(["sh", "-ec", script], cwd=shared, check=True)
+
+
+def an_installation_by_pip_is_not_overwritten(cluster: Cluster) -> None:
+    cluster.client.run("python3 -m venv --without-pip /opt/rostra")
+    assert "Move it away" in cluster.client.run("dpkg --install rostra.deb", fails=True)
+    cluster.client.run("mv /opt/rostra /opt/rostra.old")
+
+
+def installing_needs_no_network_and_starts_nothing(cluster: Cluster) -> None:
+    for machine in (cluster.server, cluster.client):
+        assert machine.run("ip route; type -p pip pip3 cc || true") == ""
+        machine.run("apt-get install --yes ./rostra.deb")
+        assert (machine.show("ActiveState"), machine.show("UnitFileState")) == ("inactive", "disabled")
+        assert machine.run("ls -A /etc/rostra.d; dpkg --verify rostra") == ""
+        assert "_rostra" in machine.run(". /usr/share/bash-completion/completions/rostra; complete -p rostra")
+
+
+def the_program_is_compiled_and_ignores_other_packages(cluster: Cluster) -> None:
+    assert "Compiling" not in cluster.client.run("/opt/rostra/bin/python -m compileall /opt/rostra/lib")
+    said = cluster.client.run("""
+        export PYTHONPATH=$(python3 -m site --user-site)
+        mkdir -p $PYTHONPATH; echo 'raise SystemExit(1)' | tee $PYTHONPATH/{rostra,usercustomize}.py
+        rostra version; /opt/rostra/bin/python -P -m rostra.cli version
+        rm -r $PYTHONPATH
+    """)
+    assert VERSION in said
+
+
+def a_new_cluster_gives_the_answers_of_the_tutorial(cluster: Cluster) -> None:
+    server, client = cluster.server, cluster.client
+    link(server, client)
+    server.run("""
+        rostra init -servers 10.0.0.1 secrets
+        install -m 0640 -g rostra secrets/cluster.json /etc/rostra-cluster.json
+        sed 's/= 3/= 1/' /usr/share/rostra/secure-server.hcl > /etc/rostra.d/rostra.hcl
+        systemctl enable --now rostra
+    """)
+    client.run(r"""
+        echo "invite = \"$(cat secrets/invite)\"" | install -D -m 0640 -g rostra /dev/stdin /etc/rostra.d/rostra.hcl
+        systemctl enable --now rostra
+        systemd-run python3 -m http.server 8080 --bind 127.0.0.1
+    """)
+    wait_until_serving(client, "rostra")
+    assert cluster.members() == {name: ["alive", name, VERSION] for name in ("server", "client")}
+    nodes = json.loads(client.run(CURL + "localhost:8500/v1/catalog/nodes"))
+    assert {node["Node"]: node["Address"] for node in nodes} == {"server": "10.0.0.1", "client": "10.0.0.2"}
+    assert client.run(DIG + "$(hostname).node.consul") == "10.0.0.2"
+    definition = re.findall(r"(?s)file: web.hcl -->\n```hcl\n(.+?)```", (ROOT / "docs/tutorial.md").read_text())[0]
+    assert client.run(f"{ADMIN}echo '{definition}' > web.hcl; rostra services register web.hcl") == "Registered service: web"
+    eventually(lambda: client.run(DIG + "web.service.consul SRV") == "1 1 8080 client.node.dc1.consul.", 30)
+    cluster.take_lock()
+
+
+def an_upgrade_does_not_restart_a_server(cluster: Cluster) -> None:
+    assert_upgrade_restarts_nothing(cluster.server, "this node is a server", "rostra")
+    assert cluster.members()["server"] == ["alive", "server", VERSION]
+    cluster.server.run("systemctl restart rostra")
+    wait_until_serving(cluster.server, "rostra")
+    assert cluster.members()["server"] == ["alive", "server", NEXT]
+
+
+def an_upgrade_and_a_restart_keep_the_lock_of_a_client(cluster: Cluster) -> None:
+    wait_until_serving(cluster.client, "rostra")
+    cluster.assert_restart_keeps_lock("apt-get install --yes ./next.deb", "rostra")
+    cluster.assert_restart_keeps_lock("systemctl restart rostra", "rostra")
+    assert not re.findall("Traceback|Failed with result|rostra has changed", cluster.client.run("journalctl -u rostra"))
+
+
+def a_client_that_could_not_start_again_is_not_restarted(cluster: Cluster) -> None:
+    cluster.client.run("echo 'ports {' > /etc/rostra.d/broken.hcl")
+    assert_upgrade_restarts_nothing(cluster.client, "broken.hcl", "rostra")
+    cluster.client.run("rm /etc/rostra.d/broken.hcl")
+
+
+def a_stopped_client_leaves_and_an_upgrade_does_not_start_it(cluster: Cluster) -> None:
+    assert cluster.holder() == cluster.session
+    cluster.client.run("systemctl stop rostra")
+    eventually(lambda: cluster.members()["client"][0] == "left" and cluster.holder() == "", 30)
+    cluster.client.run(UPGRADE)
+    assert cluster.client.show("ActiveState") == "inactive"
+
+
+def the_same_holds_with_a_process_for_each_role(cluster: Cluster) -> None:
+    cluster.client.run("systemctl mask rostra@consensus rostra@catalog")
+    for machine, units in ((cluster.server, SERVER_ROLES), (cluster.client, CLIENT_ROLES)):
+        machine.run(f"systemctl disable --now rostra; systemctl enable --now rostra-roles.target {' '.join(units)}")
+        wait_until_serving(machine, *units)
+    cluster.take_lock()
+    assert_upgrade_restarts_nothing(cluster.server, "this node is a server", *SERVER_ROLES)
+    cluster.assert_restart_keeps_lock(UPGRADE, *CLIENT_ROLES)
+
+
+def removal_and_purge_keep_the_data(cluster: Cluster) -> None:
+    server = cluster.server
+    server.run("apt-get remove --yes rostra; test ! -e /opt/rostra")
+    assert {server.show("MainPID", unit) for unit in SERVER_ROLES} == {"0"}
+    server.run("dpkg --purge rostra")
+    assert server.run("find /etc/systemd -name 'rostra*' -type l") == ""
+    server.run("apt-get install --yes ./next.deb; systemctl start rostra")
+    wait_until_serving(server, "rostra")
+    assert server.run(ADMIN + "rostra kv get jobs/leader") == "mine"
