@@ -1,8 +1,12 @@
-"""The Helm chart on a real Kubernetes. No set has these tests: they run only if the command line names this folder.
+"""The Helm chart on a real Kubernetes, and the Debian package under real systemd.
+
+No set has these tests: they run only if the command line names this folder.
 
 ``install``        a script that installs the programs
 ``kubernetes``     the control plane, three nodes, and a machine outside
 ``scenes``         what an operator does with the chart, and what must then hold
 ``changes``        scenes in which the servers change while programs write
 ``test_chart``     plays the scenes in order
+``machines``       fresh Debian systems, which the script ``boot`` starts
+``test_package``   the files of a release, and the package from installation to purge
 """

@@ -194,6 +194,7 @@ class _Agent:
         if settings.auto_reload:
             parts = [FileWatch(lambda: asyncio.to_thread(self._stamps), self._reload_and_log), *parts]
         if self._manager.listens:
+            # deploy/debian/postinst reads the roles from this text, so that it never restarts a server.
             title = f"{identity.name} in {identity.datacenter}: {', '.join(settings.roles.run)}"
             parts = [*parts, SupervisionPart(self._manager, parts, title)]
         self._prepare_secrets = [certificates.prepare, etcd.prepare] if etcd else [certificates.prepare]
