@@ -1,4 +1,4 @@
-"""Fresh Debian machines with systemd as the first process. Each has its own namespaces, and reaches only the machine that it is linked to."""
+"""Fresh Debian machines with systemd as the first process. Each has its own namespaces, and reaches only a linked machine."""
 
 from __future__ import annotations
 

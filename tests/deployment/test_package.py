@@ -222,7 +222,9 @@ def an_upgrade_and_a_restart_keep_the_lock_of_a_client(cluster: Cluster) -> None
     wait_until_serving(cluster.client, "rostra")
     cluster.assert_restart_keeps_lock("apt-get install --yes ./next.deb", "rostra")
     cluster.assert_restart_keeps_lock("systemctl restart rostra", "rostra")
-    assert not re.findall("Traceback|Failed with result|rostra has changed", cluster.client.run("journalctl -u rostra"))
+    journal = cluster.client.run("journalctl -u rostra")
+    assert journal.count("==> Starting rostra agent") == 3
+    assert not re.findall("Traceback|Failed with result|rostra has changed", journal)
 
 
 def a_client_that_could_not_start_again_is_not_restarted(cluster: Cluster) -> None:
