@@ -39,7 +39,7 @@ PAGES = {
     "cluster": "dc1/cluster",
     "status": "dc1/status",
 }
-TOKENS = {"Mei, on call": "11111111-1111-1111-1111-111111111111", "deployments": "22222222-2222-2222-2222-222222222222"}
+TOKENS = {"on call": "11111111-1111-1111-1111-111111111111", "deployments": "22222222-2222-2222-2222-222222222222"}
 """The secrets of the token that looks at the pages, and of the one that registers."""
 ROOT_TOKEN = "33333333-3333-3333-3333-333333333333"
 SETTINGS = f"""
