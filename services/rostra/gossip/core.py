@@ -372,7 +372,7 @@ class Core:
         was_displaced = self.membership.is_displaced
         self._output.packets += [self._dissemination.alone(send.address, send.messages[0]) for send in self.namesakes.tick(now)]
         self._output.events += self.namesakes.take_events()
-        if was_displaced and not self.membership.is_displaced and self._departure is None:
+        if was_displaced and not self.membership.is_displaced:
             self.serf.announce_join(now)  # some may have applied the leave intent of the other process to this one
 
     def _reap(self, now: float) -> None:

@@ -118,6 +118,25 @@ def test_a_member_that_leaves_is_seen_as_left_never_as_failed(seed: int, loss: f
     assert "m4" not in {name for _, _, name in simulation.failures_reported()}
 
 
+@pytest.mark.parametrize("after_s", [0.0, 0.3, 0.6, 1.0, 2.0])
+@pytest.mark.parametrize("action", ["tags", "join"])
+def test_new_tags_or_a_join_do_not_undo_a_leave(action: str, after_s: float) -> None:
+    simulation = Simulation(1)
+    simulation.start_pool(5)
+    leaver = simulation.processes["m4"]
+    simulation.leave("m4")
+    said_at = leaver.core.serf.members.status_ltime("m4")
+    simulation.run(after_s)
+    if action == "tags":
+        leaver.core.set_tags({"trouble": "new"}, simulation.now)
+        simulation.settle(leaver)
+    else:
+        simulation.join("m4", "m0")
+    simulation.run_until(lambda: "m4" in simulation.left, at_most=20)
+    assert simulation.all_see("m4", MemberStatus.LEFT)
+    assert leaver.core.serf.members.status_ltime("m4") == said_at  # after a later join intent, Serf takes the goodbye for a failure
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_member_that_left_comes_back_with_its_first_incarnation(seed: int) -> None:
     simulation = Simulation(seed)

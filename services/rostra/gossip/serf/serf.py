@@ -268,7 +268,9 @@ class SerfLayer:
 
     def announce_join(self, now: float) -> None:
         """Broadcasts a join intent. Its Lamport time is one later than necessary: members that learned of our last leave from a push-pull
-        record it one too late, and Serf would otherwise show this member as leaving forever."""
+        record it one too late, and Serf would otherwise show this member as leaving forever. A member that is leaving sends none."""
+        if self.members.is_leaving:
+            return
         intent = JoinIntent(ltime=self.members.clock.increment(), node=self._name)
         self.members.on_join_intent(intent, now)
         self._broadcast_intent(encode_serf(intent))

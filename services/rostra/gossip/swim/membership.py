@@ -344,6 +344,9 @@ class Membership:
         self._no_verdict_before = min((suspicion.deadline for suspicion in self._suspicions.values()), default=math.inf)
 
     def set_meta(self, meta: bytes) -> None:
+        """Has no effect after ``leave``: the alive message would bring this member back, and the others would then see it fail."""
+        if self.is_leaving:
+            return
         changed = self.local.meta != meta
         self._renew(self.local.incarnation + 1, meta)
         self._events.append(NodeUpdated(self.local, meta_changed=changed))
