@@ -25,7 +25,7 @@ from .test_access import create
 KEY = "config/shop.yaml"
 GOOD = "workers: 4\ndatabase: db-1:5432\n"
 BROKEN = "workers: 4\ndatabase: db-1:5423\n"
-OPERATORS = {name: {"email": f"{name}@example.org", "groups": ["ops"]} for name in ("ada", "max")}
+OPERATORS = {name: {"email": f"{name}@example.org", "email_verified": True, "groups": ["ops"]} for name in ("ada", "max")}
 
 
 @pytest.fixture
