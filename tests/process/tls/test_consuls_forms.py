@@ -20,6 +20,7 @@ from tests.unit.agent.tls.pki import for_servers_only
 
 from ..conftest import Start
 from ..consensus.servers import Servers
+from ..external.targets import register, shown
 from ..harness.deployment import HOST
 from .pki import Pki
 from .test_cluster import agent, started
@@ -133,3 +134,17 @@ def test_checks_show_the_certificate_of_the_agent_and_follow_a_reload(start_dev:
         pki.renew("internal_rpc")
         node.cli("reload")
         eventually(lambda: state("right", "Output") != before and state("right", "Status") == "passing", 20.0)
+
+
+def test_checks_of_external_nodes_never_show_the_certificate_of_the_agent(start_dev: Start, pki: Pki) -> None:
+    with service_for_agents(pki) as port:
+        url = f"https://127.0.0.179:{port}/"
+        node = start_dev(
+            pki.block("internal_rpc"),
+            '-hcl=enable_agent_tls_for_checks = true external_checks { enabled = true allow = ["127.0.0.179/32"] }',
+            f'-hcl=check {{ name = "own" http = "{url}" interval = "1s" tls_skip_verify = true }}',
+        )
+        register(node.api, "external", "warning", HTTP=url, TLSSkipVerify=True)
+        eventually(lambda: node.api.get("/v1/agent/checks").json()["own"]["Status"] == "passing", 20.0)
+        eventually(lambda: shown(node.api, "external")["state"] != "warning", 20.0)
+        assert shown(node.api, "external")["state"] == "critical"
