@@ -177,7 +177,8 @@ class Core:
             return
         self._prober.udp.datagram()
         self.refused.update(error.reason for error in packet.refused)
-        for message in packet.messages:
+        # Pings come last: a probe may bring a suspicion of this member, and the ack then carries the refutation.
+        for message in sorted(packet.messages, key=lambda message: isinstance(message, Ping)):
             try:
                 self._on_message(message, source, now)
             except WireError as error:

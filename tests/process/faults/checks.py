@@ -19,10 +19,10 @@ from .schedule import (
     FULL_ETCD,
     HANGING_DISKS,
     INTRUDERS,
+    NETWORK,
     PUT_BACK,
     RESTORE_ETCD,
     SOME_STAY_OFF,
-    SPLITS,
     TOKENS,
 )
 from .truth import WELL
@@ -232,7 +232,7 @@ def living_holders_keep_locks(history: History) -> list[str]:
         reasons = [
             fault
             for fault in history.faults
-            if fault.name in SPLITS or (loss.agent in fault.agents and fault.name not in (*DISKS, *HARMLESS))
+            if fault.name in NETWORK or (loss.agent in fault.agents and fault.name not in (*DISKS, *HARMLESS))
         ]
         if not _is_troubled(reasons, held.began_s, loss.ended_s):
             problems.append(f"{loss}, although no fault hit {loss.agent} or the network since {held.began_s:.2f}")

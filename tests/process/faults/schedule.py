@@ -67,8 +67,6 @@ VIEW_SOURCE: Final = "the source of a view is cut off"
 REPLICATION_TOKEN: Final = "replication loses its token"
 """These eleven are scenes: faults with several steps, which last until the agents have shown what they make of them. Each is a round."""
 CUT_OFF: Final = (LEADER_LOSES_AGENTS, FOLLOWER_LOSES_AGENTS, TOKEN_SOURCE, VIEW_SOURCE)
-SPLITS: Final = (*NETWORK, TOKEN_SOURCE, VIEW_SOURCE, RUNNERS)
-"""Gossip may take any node for dead: a server that was cut off suspects living nodes, and a suspicion can run out after its return."""
 
 BESIDE_INTRUDERS: Final = (
     "kill a server", "kill the leader", "pause the leader", "stop a server", "a service fails", "large values, one misses",

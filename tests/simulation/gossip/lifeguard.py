@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from msgspec import structs
 
 from rostra.gossip.core import Core
-from rostra.gossip.swim.membership import Node
+from rostra.gossip.swim.membership import Membership, Node
 from rostra.gossip.swim.probe import Prober, Send
 from rostra.gossip.swim.timing import LAN
+from rostra.gossip.wire.messages import Dead
 
 from .simulator import Simulation
 
@@ -28,16 +29,20 @@ class Parts:
     local_health: bool = False
     suspicion: bool = False
     buddy: bool = False
+    own_verdicts: bool = False
+    """Not in the paper: a suspicion that times out is not sent as a dead message."""
 
 
 SWIM = Parts("SWIM, none of them")
 LIFEGUARD = Parts("all: Lifeguard", local_health=True, suspicion=True, buddy=True)
+ROSTRA = Parts("rostra: Lifeguard without dead messages", local_health=True, suspicion=True, buddy=True, own_verdicts=True)
 ALL_PARTS = (
     SWIM,
     Parts("local health in probes", local_health=True),
     Parts("dynamic suspicion timeout", suspicion=True),
     Parts("buddy system", buddy=True),
     LIFEGUARD,
+    ROSTRA,
 )
 
 
@@ -70,6 +75,13 @@ class _NoBuddy(Prober):
         return send._replace(messages=send.messages[:1])
 
 
+class _SendsVerdicts(Membership):
+    """As in the papers."""
+
+    def _becomes_gone(self, state, message, now):
+        super()._becomes_gone(state, Dead(**structs.asdict(message)), now)
+
+
 def run(anomaly: Anomaly, parts: Parts, seed: int) -> Outcome:
     timing = structs.replace(
         LAN,
@@ -79,9 +91,11 @@ def run(anomaly: Anomaly, parts: Parts, seed: int) -> Outcome:
     )
     simulation = Simulation(seed, timing=timing, checks=False)
     names = simulation.start_acquainted(anomaly.members)
-    if not parts.buddy:
-        for process in simulation.processes.values():
+    for process in simulation.processes.values():
+        if not parts.buddy:
             _part_from_buddy(process.core)
+        if not parts.own_verdicts:
+            process.core.membership.__class__ = _SendsVerdicts
     simulation.run(_SETTLING_S)
     blocked = set(simulation.rng.sample(names, anomaly.blocked))
     simulation.packets_sent.clear()

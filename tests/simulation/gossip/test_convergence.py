@@ -11,9 +11,10 @@ from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryRequest
 from rostra.gossip.swim.suspicion import minimum_timeout_s
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.serf_messages import JoinIntent, KeyRequest, KeyResponse, LeaveIntent, decode_query_payload, encode_serf
+from tests.support.gossip import clear_broadcasts
 from tests.support.sizes import sized
 
-from .simulator import Simulation, user_events
+from .simulator import Simulation, alive_message, user_events
 
 SEEDS = sized((1, 2), full=(1, 2, 3))
 
@@ -96,6 +97,37 @@ def test_a_one_way_partition_harms_only_whom_it_cuts_off(seed: int, deaf: bool) 
     assert failed_for_others <= {"m3"}
     simulation.network.cut.clear()
     simulation.run_until(simulation.is_converged, at_most=240)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize(("size", "cut_off", "seconds"), [(3, 1, 4), (5, 1, 21), (7, 2, 15), (9, 4, 7)])
+def test_members_that_were_cut_off_do_not_make_the_others_fail(seed: int, size: int, cut_off: int, seconds: float) -> None:
+    """Nobody else has heard their suspicions, which time out after the network is back."""
+    simulation = Simulation(seed)
+    names = simulation.start_pool(size)
+    others = set(names[cut_off:])
+    simulation.network.partition(names[:cut_off], others)
+    simulation.run(seconds)
+    simulation.network.cut.clear()
+    simulation.run(60)
+    assert [(viewer, name) for viewer, _, name in simulation.failures_reported() if {viewer, name} <= others] == []
+    simulation.run_until(simulation.is_converged, at_most=240)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_member_that_missed_a_refutation_gets_it_with_its_next_probe(seed: int) -> None:
+    simulation = Simulation(seed, timing=structs.replace(LAN, push_pull_interval_s=1e9))
+    simulation.start_acquainted(12)
+    accuser, suspect = simulation.processes["m0"].core, simulation.processes["m1"].core
+    for core in (accuser, suspect):
+        core.membership.accuse("m1", simulation.now)
+        clear_broadcasts(core)
+    for name, process in simulation.processes.items():
+        if name != "m0":
+            process.core.membership.on_alive(alive_message(suspect.membership.local), simulation.now)
+            clear_broadcasts(process.core)
+    simulation.run(14)  # one round of probes
+    assert simulation.is_converged()
 
 
 def test_one_broken_path_between_two_members_is_bridged_by_the_others() -> None:

@@ -12,7 +12,7 @@ from rostra.gossip.swim.membership import NodeSuspected
 from rostra.gossip.swim.suspicion import minimum_timeout_s
 from rostra.gossip.swim.timing import LAN
 
-from .lifeguard import LIFEGUARD, SWIM, Anomaly, run
+from .lifeguard import ROSTRA, SWIM, Anomaly, run
 from .sharing import Overlay
 from .simulator import Simulation
 
@@ -20,7 +20,7 @@ from .simulator import Simulation
 def test_lifeguard_spares_nearly_all_whom_blocked_members_would_accuse_in_vain() -> None:
     """The paper: less than a fiftieth of SWIM's false positives."""
     anomaly = Anomaly(members=32, blocked=4, blocked_s=16.384, free_s=1.024, seconds=35)
-    without, with_it = (run(anomaly, parts, seed=1) for parts in (SWIM, LIFEGUARD))
+    without, with_it = (run(anomaly, parts, seed=1) for parts in (SWIM, ROSTRA))
     assert without.false_positives > 500
     assert with_it.false_positives <= without.false_positives / 50
     assert with_it.at_healthy <= without.at_healthy / 50

@@ -241,6 +241,8 @@ class Membership:
     def on_suspect(self, message: Suspect, now: float) -> None:
         known = self._nodes.get(message.node)
         if known is None or message.incarnation < known.incarnation:
+            if message.node == self._name and not self.is_leaving:
+                self._broadcast_alive(self.local)  # the sender has missed the refutation
             return
         self._check_incarnation(message.incarnation)
         if known.state.is_gone:
@@ -286,11 +288,7 @@ class Membership:
         if self._claims and known.name != self._name and self._may_mean_claimant(known, message):
             self.on_suspect(Suspect(incarnation=message.incarnation, node=known.name, accuser=self._name), now)
             return
-        self._suspicions.pop(known.name, None)
-        self._broadcasts.add(encode_message(message), known.name)
-        gone = replace(known, incarnation=message.incarnation, state=state, changed_at=now)
-        self._keep(gone)
-        self._events.append(NodeGone(gone, message.accuser))
+        self._becomes_gone(state, message, now)
 
     def knows(self, row: bytes) -> bool:
         """Whether this encoded push-pull row equals our own row and therefore changes nothing. False for a suspect member: its row counts
@@ -336,11 +334,13 @@ class Membership:
             self.on_suspect(Suspect(incarnation=known.incarnation, node=name, accuser=self._name), now)
 
     def expire(self, now: float) -> None:
-        """Declares members dead whose suspicion has timed out."""
+        """Declares members dead whose suspicion has timed out. The others receive that only as a suspicion: if this member was cut off,
+        the suspect has had no chance to refute."""
         if now < self._no_verdict_before:
             return
         for name in [name for name, suspicion in self._suspicions.items() if suspicion.deadline <= now]:
-            self.on_dead(Dead(incarnation=self._nodes[name].incarnation, node=name, accuser=self._name), now)
+            accusation = Suspect(incarnation=self._nodes[name].incarnation, node=name, accuser=self._name)
+            self._becomes_gone(NodeState.DEAD, accusation, now)
         self._no_verdict_before = min((suspicion.deadline for suspicion in self._suspicions.values()), default=math.inf)
 
     def set_meta(self, meta: bytes) -> None:
@@ -487,6 +487,13 @@ class Membership:
         self._suspicions.pop(node.name, None)
         self._keep(node)
         self._broadcasts.add(encode_message(message), node.name if overtakes else None)
+
+    def _becomes_gone(self, state: NodeState, message: Dead | Suspect, now: float) -> None:
+        self._suspicions.pop(message.node, None)
+        self._broadcasts.add(encode_message(message), message.node)
+        gone = replace(self._nodes[message.node], incarnation=message.incarnation, state=state, changed_at=now)
+        self._keep(gone)
+        self._events.append(NodeGone(gone, message.accuser))
 
     def _broadcast_alive(self, node: Node) -> None:
         self._broadcasts.add(encode_message(alive_message(node)), node.name)

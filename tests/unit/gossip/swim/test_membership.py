@@ -156,7 +156,7 @@ def test_a_suspicion_is_passed_on_and_becomes_a_verdict_in_time(met: Bench) -> N
     met.membership.expire(14.0)
     assert met.node().state is NodeState.DEAD
     assert met.events() == [NodeGone]
-    assert met.broadcasts() == [dead(1, "peer", "me")]
+    assert met.broadcasts() == [suspect(1, "peer", "me")]
     assert met.membership.deadline == float("inf")
 
 
@@ -242,15 +242,22 @@ def test_what_is_wrong_about_us_is_refuted_with_a_higher_incarnation(bench: Benc
     assert bench.awareness.score == 1
 
 
-@pytest.mark.parametrize("message", [alive(1, "me", meta=b"meta"), suspect(0, "me"), dead(0, "me")])
+@pytest.mark.parametrize("message", [alive(1, "me", meta=b"meta"), dead(0, "me")])
 def test_what_is_right_or_old_about_us_is_not_refuted(bench: Bench, message: PacketMessage) -> None:
     bench.hear(message)
     assert bench.broadcasts() == []
 
 
+def test_an_old_suspicion_of_us_is_answered_without_a_new_incarnation(bench: Bench) -> None:
+    bench.hear(suspect(0, "me"))
+    assert bench.broadcasts() == [alive(1, "me", meta=b"meta")]
+    assert bench.awareness.score == 0
+
+
 def test_while_leaving_nothing_is_refuted(bench: Bench) -> None:
     bench.membership.leave(5.0)
     assert bench.broadcasts() == [left(1, "me")]
+    bench.hear(suspect(0, "me"))
     bench.hear(suspect(9, "me"))
     bench.hear(alive(9, "me"))
     assert bench.broadcasts() == []
