@@ -36,6 +36,7 @@ def test_a_drawn_sequence_keeps_the_rules(seed):
 
 
 @pytest.mark.parametrize("commands", REGRESSIONS)
+@pytest.mark.long
 def test_a_sequence_that_has_failed_keeps_the_rules(commands):
     run(commands.split(", "))
 

@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from prometheus_client import REGISTRY
+from prometheus_client import REGISTRY, CollectorRegistry
 
 from rostra.catalog.backup.backup import without_batches
 from rostra.catalog.kv.versions import fill_page
+from rostra.catalog.metrics import KEY_VERSIONS
 from rostra.catalog.store import key_history
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.model.access import AccessKind, RemoveAccess, SetAccess, Token
@@ -261,7 +262,9 @@ async def test_metrics_show_how_full_the_history_is(tmp_path: Path) -> None:
     try:
         for command in (HistoryChange(ENABLE, b"", 20), op("set", b"a", bytes(5000)), op("set", b"a", b"")):
             await world.role.writes.write(command)
-        await world.until(lambda: REGISTRY.get_sample_value("rostra_catalog_key_versions_count") == 2)
+        versions = CollectorRegistry()  # to collect all metrics at each look takes seconds
+        versions.register(KEY_VERSIONS)
+        await world.until(lambda: versions.get_sample_value("rostra_catalog_key_versions_count") == 2)
         assert 5000 < REGISTRY.get_sample_value("rostra_catalog_key_history_bytes") < 10_000
     finally:
         await stop(world.task)
