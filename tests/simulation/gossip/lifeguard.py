@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from msgspec import structs
 
 from rostra.gossip.core import Core
-from rostra.gossip.swim.membership import Membership, Node
+from rostra.gossip.swim.membership import Membership, Node, NodeState
 from rostra.gossip.swim.probe import Prober, Send
 from rostra.gossip.swim.timing import LAN
-from rostra.gossip.wire.messages import Dead
+from rostra.gossip.wire.messages import Dead, Suspect
 
 from .simulator import Simulation
 
@@ -78,7 +78,7 @@ class _NoBuddy(Prober):
 class _SendsVerdicts(Membership):
     """As in the papers."""
 
-    def _becomes_gone(self, state, message, now):
+    def _becomes_gone(self, state: NodeState, message: Dead | Suspect, now: float) -> None:
         super()._becomes_gone(state, Dead(**structs.asdict(message)), now)
 
 
