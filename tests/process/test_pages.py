@@ -13,7 +13,7 @@ import pytest
 from ..interop.stack.isolation import BINARIES
 from .harness import prepared
 from .harness.program import Program
-from .pages.page import blocks, steps
+from .pages.page import blocks, pattern, steps
 
 ROOT = Path(__file__).parents[2]
 PAGES = sorted(page for page in (ROOT / "README.md", *(ROOT / "docs").rglob("*.md")))
@@ -77,3 +77,11 @@ def test_every_command_of_a_page_is_marked(page: Path) -> None:
         if block.language in COMMANDS and block.mark is None and own not in page.read_text().splitlines()[block.line - 2]
     ]
     assert unmarked == [], f"{named(page)}: blocks without a mark"
+
+
+@pytest.mark.timeout(5)
+def test_a_table_that_differs_in_its_last_row_is_refused_without_a_hang() -> None:
+    expected = pattern("web  … UTC  …  alive\n" * 5)
+    row = f"web  2026-01-01 UTC  -{' ' * 37}"
+    assert expected.fullmatch(f"{row}alive\n" * 5)
+    assert not expected.fullmatch(f"{row}alive\n" * 4 + f"{row}unverified\n")

@@ -100,5 +100,6 @@ def pattern(expected: str) -> re.Pattern[str]:
             parts.append(r"(?:.*\n)*?")
         else:
             words = (".*".join(map(re.escape, word.split("…"))) for word in line.split())
-            parts.append(r"[ \t]*" + r"[ \t]+".join(words) + r"[ \t]*(?:\n|\Z)")
+            # Atomic: a line with … matches in many ways, and a later mismatch would try all their combinations.
+            parts.append(r"(?>[ \t]*" + r"[ \t]+".join(words) + r"[ \t]*(?:\n|\Z))")
     return re.compile("".join(parts))
