@@ -58,7 +58,7 @@ class Load:
         writing += [self._make_history()]
         others = [self._read(), self._read(), self._read(), self._look_up(), self._look_up()]
         others += [Contender(self._calls, self._history, client, lock).run() for client in self._fleet.clients for lock in HOLDS_S]
-        others += [self.timers.pass_locks(), self.timers.renew_a_session()]
+        others += [self.timers.pass_locks(), self.timers.renew_a_session(self._fleet.all)]
         others += [self.timers.use_dated_tokens()] if self._fleet.has_acl else []
         others += map(self._ask_for_status, self._fleet.everywhere)
         async with asyncio.TaskGroup() as self._tasks:

@@ -7,7 +7,7 @@ import asyncio
 import itertools
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from ..harness.http import Json
@@ -57,14 +57,16 @@ class Timers:
             self.delayed_since_s = math.inf
             await self._put(f"/v1/session/destroy/{second}")
 
-    async def renew_a_session(self) -> None:
+    async def renew_a_session(self, agents: Sequence[Agent]) -> None:
+        """Asks the agents in turn. A random choice can miss all that reach the leader, and then the session is right to end."""
+        turns = itertools.cycle(agents)
         while True:
             began = self._history.now_s()
             session, has_ended = await self._new_session(TTL=f"{SESSION_TTL_S}s"), False
             self._calls.note(Kind.RENEWAL, self._choose(), session, began, "")
             while not has_ended:
                 await asyncio.sleep(1.0)
-                agent, began = self._choose(), self._history.now_s()
+                agent, began = next(turns), self._history.now_s()
                 answer = await self._calls.ask(agent, "PUT", f"/v1/session/renew/{session}", within_s=PATIENCE_S)
                 has_ended = answer.status == 404
                 self._calls.note(Kind.RENEWAL, agent, session, began, ENDED * has_ended, problem="" if has_ended else answer.problem)
