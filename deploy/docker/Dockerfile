@@ -1,4 +1,4 @@
-# rostra in a container: docker build -f deploy/docker/Dockerfile -t rostra:0.5.0 .
+# rostra in a container: docker build -f deploy/docker/Dockerfile -t rostra:0.6.0 .
 # Stage one has pip and builds the wheel; stage two gets the finished environment, and no compiler, pip cache or source.
 FROM python:3.13.15-slim-bookworm AS build
 WORKDIR /src
@@ -18,7 +18,7 @@ RUN pip wheel --no-deps --no-build-isolation --wheel-dir dist . \
 FROM python:3.13.15-slim-bookworm
 LABEL org.opencontainers.image.title="rostra" \
       org.opencontainers.image.description="Service discovery and cluster membership: a Consul-compatible agent" \
-      org.opencontainers.image.version="0.5.0" \
+      org.opencontainers.image.version="0.6.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 # A new volume gets the owner of the folder where it is mounted. The Compose files mount three below /secrets.
 RUN groupadd --system --gid 10001 rostra \

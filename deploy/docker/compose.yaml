@@ -3,7 +3,7 @@
 name: rostra
 
 x-confined: &confined
-  image: rostra:0.5.0
+  image: rostra:0.6.0
   pull_policy: never # init builds it
   read_only: true
   tmpfs: [/tmp]

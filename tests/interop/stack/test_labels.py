@@ -7,7 +7,7 @@ import pytest
 from tests.support.sizes import IS_FULL, sized
 from tests.support.waiting import eventually
 
-from ...process.deploy.previous import NoHistory, last_version, program_of
+from ...process.deploy.previous import NoHistory, fourth_version, program_of
 from ...process.harness.program import Program, this_rostra
 from . import label_cases as forms
 from .isolation import isolated, own_folder
@@ -27,7 +27,7 @@ TWO_PROJECTS = written((), (forms.with_password,))
 
 def released() -> Program:
     try:
-        return program_of(last_version(), own_folder() / "released")
+        return program_of(fourth_version(), own_folder() / "released")
     except NoHistory as reason:
         pytest.skip(str(reason))
 

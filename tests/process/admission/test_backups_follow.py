@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
 from tests.support.waiting import eventually
 
 from .machines import SOON_S, Machine, site_in
@@ -53,7 +53,7 @@ def test_a_total_loss_directly_after_changes_loses_none_of_them(tmp_path: Path) 
 
 def test_a_server_of_the_released_version_reads_the_tag_and_is_named(tmp_path: Path) -> None:
     try:
-        released = prepared_version(last_version())
+        released = prepared_version(fourth_version())
     except NoHistory as error:
         pytest.skip(str(error))
     with site_in(tmp_path) as site:

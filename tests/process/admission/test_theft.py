@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
 from tests.process.harness.lan import reason_against
 from tests.process.harness.program import Program, prepared_rostra
 from tests.support.waiting import eventually
@@ -41,7 +41,7 @@ def town(tmp_path: Path) -> Iterator[Town]:
 def first_program(request: pytest.FixtureRequest) -> Program:
     """The version that makes the cluster."""
     try:
-        return prepared_rostra() if request.param == "new" else prepared_version(last_version())
+        return prepared_rostra() if request.param == "new" else prepared_version(fourth_version())
     except NoHistory as error:
         pytest.skip(str(error))
 

@@ -33,6 +33,11 @@ def last_version() -> str:
     return _commit("released")
 
 
+def fourth_version() -> str:
+    """The commit of 0.4.0. Raises ``NoHistory`` if this repository does not have it."""
+    return _commit("fourth_released")
+
+
 def third_version() -> str:
     """The commit of 0.3.0. Raises ``NoHistory`` if this repository does not have it."""
     return _commit("third_released")
