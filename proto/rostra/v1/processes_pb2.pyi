@@ -78,6 +78,9 @@ class NodeProcess(_message.Message):
     HAS_STARTED_FIELD_NUMBER: _builtins.int
     SHARED_METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
     TROUBLES_FIELD_NUMBER: _builtins.int
+    ADVERTISE_ADDRESS_FIELD_NUMBER: _builtins.int
+    ADVERTISE_WAN_ADDRESS_FIELD_NUMBER: _builtins.int
+    DISK_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Its first role, with a number if several processes have it: "dns", "dns-2"."""
     state: _builtins.str
@@ -98,6 +101,10 @@ class NodeProcess(_message.Message):
     """Whether it has opened its files and ports."""
     shared_metrics_address: _builtins.str
     """Its metrics_addr, if another process listens there."""
+    advertise_address: _builtins.str
+    """The IP address at which other nodes reach its ports. Empty: that of its node."""
+    advertise_wan_address: _builtins.str
+    """The same for other datacenters. Empty: advertise_address."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"gossip", "consensus", "catalog", "local", "dns", "gateway" or "observer"."""
@@ -105,6 +112,10 @@ class NodeProcess(_message.Message):
     @_builtins.property
     def troubles(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProcessTrouble]:
         """Its troubles when it last reported. A version before 0.4 reports none."""
+
+    @_builtins.property
+    def disk(self) -> Global___ProcessDisk:
+        """The disk of the log. Only a process with consensus but without the role local reports it, from version 0.6 on."""
 
     def __init__(
         self,
@@ -121,14 +132,55 @@ class NodeProcess(_message.Message):
         has_started: _builtins.bool = ...,
         shared_metrics_address: _builtins.str = ...,
         troubles: _abc.Iterable[Global___ProcessTrouble] | None = ...,
+        advertise_address: _builtins.str = ...,
+        advertise_wan_address: _builtins.str = ...,
+        disk: Global___ProcessDisk | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_started", b"has_started", "host", b"host", "id", b"id", "name", b"name", "pid", b"pid", "reason", b"reason", "roles", b"roles", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "name", b"name", "pid", b"pid", "reason", b"reason", "roles", b"roles", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeProcess: _TypeAlias = NodeProcess  # noqa: Y015
+
+@_typing.final
+class ProcessDisk(_message.Message):
+    """The file system of a data folder."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    FREE_BYTES_FIELD_NUMBER: _builtins.int
+    TOTAL_INODES_FIELD_NUMBER: _builtins.int
+    FREE_INODES_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """The folder."""
+    total_bytes: _builtins.int
+    """Size of the file system; 0 if it is not known."""
+    free_bytes: _builtins.int
+    """What the process can still write."""
+    total_inodes: _builtins.int
+    """Number of files that it can hold; 0 if it has no such limit."""
+    free_inodes: _builtins.int
+    """Number of files that can still be made."""
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        total_bytes: _builtins.int = ...,
+        free_bytes: _builtins.int = ...,
+        total_inodes: _builtins.int = ...,
+        free_inodes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["free_bytes", b"free_bytes", "free_inodes", b"free_inodes", "path", b"path", "total_bytes", b"total_bytes", "total_inodes", b"total_inodes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProcessDisk: _TypeAlias = ProcessDisk  # noqa: Y015
 
 @_typing.final
 class ProcessTrouble(_message.Message):

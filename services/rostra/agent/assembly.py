@@ -59,8 +59,8 @@ class Assembly(Struct):
     parts: list[Role] = field(default_factory=list)
     measures: dict[str, Measure] = field(default_factory=dict)
     """What ``rostra.agent.vitals`` judges, by the kind of trouble."""
-    first_tags: Mapping[str, str] = {}
-    """Further tags with which this node joins the LAN pool."""
+    first_tags: Mapping[str, Mapping[str, str]] = {}
+    """Further tags with which this node joins a pool, by its name."""
     near_log: NearLog | None = None
     """The log in this process."""
     engine: Engine | None = None

@@ -17,6 +17,7 @@ from rostra.agent.assembly import Assembly
 from rostra.agent.compose.node import build_node
 from rostra.agent.compose.telemetry import build_telemetry
 from rostra.agent.config import Settings
+from rostra.agent.config.network import announced_host
 from rostra.agent.doors.doors import build_doors
 from rostra.agent.doors.rights import ask_catalog
 from rostra.agent.process import Door as ProcessDoor
@@ -110,7 +111,7 @@ def _build_gossip(assembly: Assembly) -> None:
 
     settings, identity, join = assembly.settings, assembly.identity, assembly.settings.join
     pools = pool_configs(settings, identity, assembly.path)
-    pools[0] = replace(pools[0], tags={**pools[0].tags, **assembly.first_tags})
+    pools = [replace(each, tags={**each.tags, **assembly.first_tags.get(each.pool, {})}) for each in pools]
     alone = identity.server and settings.server.voters_expected == 1 and not (join.start_join or join.retry_join)
     ends_with_leave = settings.roles.run == ("gossip",)
     kept_keys = None
@@ -166,7 +167,7 @@ def _build_raft(assembly: Assembly) -> ConsensusRole:
             expect=settings.server.voters_expected,
             looks_first=bool(settings.join.start_join or settings.join.retry_join) and not settings.dev,
             first_index=settings.server.raft_first_index,
-            server_address=host_port(identity.address, settings.ports.server),
+            server_address=host_port(announced_host(settings, identity), settings.ports.server),
             snapshot_threshold=settings.server.raft_snapshot_threshold,
             snapshot_interval_s=settings.server.raft_snapshot_interval_s,
             trailing_logs=settings.server.raft_trailing_logs,

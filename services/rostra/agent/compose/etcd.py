@@ -15,6 +15,7 @@ import grpc
 from grpc import aio
 
 from rostra.agent.assembly import Assembly
+from rostra.agent.config.network import announced_host
 from rostra.agent.config.settings import Etcd, Settings
 from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.material import etcd_lifetimes, utc_now
@@ -50,7 +51,7 @@ def build_on_etcd(assembly: Assembly) -> EtcdRole:
     members = files.members
     role_settings = EtcdSettings(
         prefix=_prefix(etcd, identity.datacenter),
-        server_address=host_port(identity.address, settings.ports.server),
+        server_address=host_port(announced_host(settings, identity), settings.ports.server),
         first_index=etcd.first_index or 1,
         compact=etcd.compact,
         snapshot_threshold=settings.server.raft_snapshot_threshold,

@@ -23,9 +23,11 @@ def build_node(assembly: Assembly) -> None:
         return
     part: Relay | Link
     if wiring.is_here("gossip"):
-        part = Relay(own, assembly.gossip(), assembly.path, wiring.socket, is_server=assembly.identity.server)
+        identity = assembly.identity
+        has_wan = identity.server and settings.ports.serf_wan > 0
+        part = Relay(own, assembly.gossip(), assembly.path, wiring.socket, identity, has_wan=has_wan, admits=settings.admission.issues)
         wiring.handlers.add(processes_pb2_grpc.add_ProcessServiceServicer_to_server, part)
-        assembly.first_tags = part.tags
+        assembly.first_tags = part.first_tags
     else:
         part = Link(own, wiring.channel("gossip"))
     assembly.control.node = Node(own, part.processes, wiring.channel("gossip"))

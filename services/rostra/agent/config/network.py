@@ -14,6 +14,7 @@ from rostra.agent.config.raw_values import Diagnostics
 from rostra.agent.config.settings import Settings
 from rostra.agent.config.values import from_text, is_template
 from rostra.common.listening import ALL_IPV4, ALL_IPV6, UNIX, Ownership, has_ipv6, implies_ipv6
+from rostra.common.model.addresses import reachable_ip, same_host
 from rostra.common.model.identity import Identity
 
 _TCP_DOORS = (
@@ -57,10 +58,18 @@ def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics)
     return tagged
 
 
+def announced_host(settings: Settings, identity: Identity) -> str:
+    """The address at which other nodes reach the ports of this process: its ``-advertise``, else the address of its node. Only gossip
+    detects an address, because a port of another process may be forwarded from there."""
+    own = reachable_ip(settings.addresses.advertise)
+    return own if own and not same_host(own, identity.address) else identity.address
+
+
 def host_for_agents(bind: str, settings: Settings, identity: Identity) -> str:
     """The address that a port for other agents listens on. ``0.0.0.0`` becomes ``::``, which is both IP versions for these ports, only if
     the node advertises an IPv6 address. ``identity`` may come from gossip in another process."""
-    advertised = (identity.address, identity.wan_address, *settings.addresses.tagged.values())
+    own = settings.addresses
+    advertised = (identity.address, identity.wan_address, own.advertise, own.advertise_wan, *own.tagged.values())
     return ALL_IPV6 if bind == ALL_IPV4 and any(":" in address for address in advertised) and has_ipv6() else bind
 
 

@@ -4,6 +4,7 @@
 ``link``      the stream from this process to the one with gossip
 ``relay``     the other end of these streams: passes orders on, and tells the servers which roles the node lacks
 ``roster``    the list of processes that the relay keeps
+``hosts``     the addresses at which a server announces the ports of its other processes
 ``node``      the commands to the whole node, and NodeService
 ``metrics``   metrics in messages
 ``metrics_port`` the port for Prometheus, which several processes can share

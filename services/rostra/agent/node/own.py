@@ -60,6 +60,7 @@ class OwnProcess:
         self.shared_metrics_address = ""
         self._run = settings.roles.run
         self._address = settings.roles.grpc_addr or door or _address_for_clients(settings)
+        self._addresses = settings.addresses
         self._host = socket.gethostname()
         self._control = control
         self._stay_s: float | None = None
@@ -79,6 +80,8 @@ class OwnProcess:
             pid=os.getpid(),
             has_started=self.started.is_set(),
             shared_metrics_address=self.shared_metrics_address,
+            advertise_address=self._addresses.advertise,
+            advertise_wan_address=self._addresses.advertise_wan,
         )
         for each in troubles.present():
             process.troubles.add(kind=each.kind, about=each.about, details=each.details)

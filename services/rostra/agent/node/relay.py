@@ -1,7 +1,8 @@
 """ProcessService, in the process with gossip: keeps the list of the node's processes, and passes orders on to them.
 
-It tells the other nodes in gossip tags if the node lacks its catalog or its local role, and which troubles its processes have. A file
-remembers the roles of the other processes, so that one which does not start after a power cut is missed too.
+It tells the other nodes in gossip tags if the node lacks its catalog or its local role, which troubles its processes have, and at which
+hosts their ports are. A file remembers the roles of the other processes, so that one which does not start after a power cut is missed too.
+It also has their hosts, or autopilot would move the server at each start of gossip.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import itertools
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import msgspec
 from grpc import aio
@@ -20,14 +21,16 @@ from grpc import aio
 from rostra.agent.config.roles import CLIENT_ROLES, SERVER_ROLES
 from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.housekeeping import next_round
+from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
 from rostra.common.durable import replace_file
+from rostra.common.model.identity import Identity
 from rostra.common.model.processes import DOWN_TAG, ProcessState
 from rostra.common.model.troubles import TROUBLE_TAG, trouble_tag
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
-from rostra.common.role_clients.gossip import LAN, GossipClient
+from rostra.common.role_clients.gossip import LAN, WAN, GossipClient
 from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.until_first_ends import run_until_first_ends
@@ -39,6 +42,7 @@ from rostra.v1.processes_pb2 import NodeProcess, OrderOutcome, RelayRequest, Rel
 log = logging.getLogger("rostra.agent")
 
 FILE: Final = "roles.json"
+HOSTS: Final = "hosts"
 LOOK_S: Final = 1.0
 PROBE_S: Final = 2.0
 ANSWER_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "logs": None}
@@ -46,6 +50,10 @@ ANSWER_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "lo
 SHORT_S: Final = 2.0
 MAX_UNSENT: Final = 256
 _REPORTED: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
+_OWN_TAGS: Final = (DOWN_TAG, TROUBLE_TAG, *HOST_TAGS.values())
+
+_Stored: TypeAlias = dict[str, bool | dict[str, Host]]
+"""For each role whether it was lacking. Only a split server also has the key ``HOSTS``."""
 
 
 class _Stream:
@@ -84,30 +92,45 @@ class _Order:
 
 
 class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
-    """A part of the process with gossip. ``channel_to`` takes the path of a socket."""
+    """A part of the process with gossip. ``channel_to`` takes the path of a socket. ``admits``: the catalog has an admission port."""
 
     name = "relay"
 
     def __init__(
-        self, own: OwnProcess, gossip: GossipClient, folder: Path | None, channel_to: Callable[[Path], aio.Channel], *, is_server: bool
+        self,
+        own: OwnProcess,
+        gossip: GossipClient,
+        folder: Path | None,
+        channel_to: Callable[[Path], aio.Channel],
+        identity: Identity,
+        *,
+        has_wan: bool = False,
+        admits: bool = False,
     ) -> None:
         self._own = own
         self._gossip = gossip
         self._folder = folder
         self._channel_to = channel_to
-        self._elsewhere = [role for role in (ALL_ROLES if is_server else CLIENT_ROLES) if role not in own.roles]
+        self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         self._stored = _read(folder / FILE) if folder is not None else {}
-        expected = {role: self._stored.get(role, False) for role in self._elsewhere if role in self._stored or role in SERVER_ROLES}
+        expected = {role: self._stored.get(role) is True for role in self._elsewhere if role in self._stored or role in SERVER_ROLES}
         self._roster = Roster(own.describe(), expected)
-        self._announced = self.tags
+        with_port = [role for role in self._elsewhere if role == "consensus" or (role == "catalog" and admits)]
+        hosts = self._stored.get(HOSTS)
+        self._hosts = Hosts(identity, with_port, hosts if isinstance(hosts, dict) else {})
+        self._pools = (LAN, WAN) if has_wan else (LAN,)
+        self._announced = self.first_tags
         self._streams: dict[str, _Stream] = {}
         self._orders: dict[int, _Order] = {}
         self._order_ids = itertools.count(1)
 
     @property
-    def tags(self) -> Mapping[str, str]:
-        """Gossip must start with these, or the node would be healthy for a moment."""
-        return {DOWN_TAG: ",".join(lacking)} if (lacking := self._roster.lacking) else {}
+    def first_tags(self) -> dict[str, dict[str, str]]:
+        """The tags that gossip must start with, by pool. Otherwise the node would be healthy for a moment, or at another host."""
+        tags = {pool: self._hosts.tags(pool) for pool in self._pools}
+        if lacking := self._roster.lacking:
+            tags[LAN][DOWN_TAG] = ",".join(lacking)
+        return tags
 
     def processes(self) -> Sequence[NodeProcess]:
         self._roster.report(self._own.describe())
@@ -189,6 +212,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 else:
                     process_id = process.id
                     self._welcome(process_id, stream)
+                    self._hosts.follow(self._roster.processes)
+                    await self._announce()  # at once, or autopilot would move a new server to the address of gossip
         finally:
             stream.send(None)
             if self._streams.get(process_id) is stream:
@@ -227,6 +252,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             for process in self._roster.processes:
                 if process.id in self._streams and process.state == ProcessState.DOWN.value:
                     self._part_with(process.id, process.reason)
+            self._hosts.follow(self._roster.processes)
             await self._store()
             await self._announce()
             # The roster counts looks as seconds, which matters only for other processes.
@@ -236,22 +262,30 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def _announce(self) -> None:
         """A failure is tried again at the next look."""
-        tags = dict(self.tags)
-        if troubles := trouble_tag(each for process in self._roster.processes for each in troubles_of(process)):
+        for pool in self._pools:
+            with contextlib.suppress(RostraError):
+                await self._announce_in(pool)
+
+    async def _announce_in(self, pool: str) -> None:
+        needed = self.first_tags[pool]
+        tags = dict(needed)
+        if pool == LAN and (troubles := trouble_tag(each for process in self._roster.processes for each in troubles_of(process))):
             tags[TROUBLE_TAG] = troubles
-        if tags == self._announced:
+        if tags == self._announced[pool]:
             return
-        with contextlib.suppress(RostraError):
-            try:
-                await self._gossip.set_tags(tags, [DOWN_TAG, TROUBLE_TAG], LAN)
-            except BadRequest:  # the tags are too long together, and the catalog depends on the one for roles
-                await self._gossip.set_tags(self.tags, [DOWN_TAG, TROUBLE_TAG], LAN)
-            announced, self._announced = self._announced, tags
-            if DOWN_TAG in tags and tags[DOWN_TAG] != announced.get(DOWN_TAG):
-                log.warning("this node lacks a role: the servers are told", extra={"roles": tags[DOWN_TAG]})
+        try:
+            await self._gossip.set_tags(tags, _OWN_TAGS, pool)
+        except BadRequest:  # the tags are too long together, and the servers depend on those for roles and hosts
+            await self._gossip.set_tags(needed, _OWN_TAGS, pool)
+        announced, self._announced[pool] = self._announced[pool], tags
+        if DOWN_TAG in tags and tags[DOWN_TAG] != announced.get(DOWN_TAG):
+            log.warning("this node lacks a role: the servers are told", extra={"roles": tags[DOWN_TAG]})
 
     async def _store(self) -> None:
-        if self._folder is not None and (expected := self._roster.to_expect) != self._stored:
+        expected: _Stored = {**self._roster.to_expect}
+        if self._hosts.by_role:
+            expected[HOSTS] = dict(self._hosts.by_role)
+        if self._folder is not None and expected != self._stored:
             with contextlib.suppress(OSError):  # a full disk must not end gossip
                 await asyncio.to_thread(replace_file, self._folder / FILE, msgspec.json.encode(expected))
                 self._stored = expected
@@ -278,9 +312,9 @@ def _give_up(order: _Order) -> None:
         order.take(process_id, OrderOutcome(error="it did not answer in time"))
 
 
-def _read(file: Path) -> dict[str, bool]:
+def _read(file: Path) -> _Stored:
     """A damaged file counts as empty: the processes that run report again."""
     try:
-        return msgspec.json.decode(file.read_bytes(), type=dict[str, bool])
+        return msgspec.json.decode(file.read_bytes(), type=_Stored)
     except (OSError, ValueError, msgspec.DecodeError):
         return {}

@@ -21,6 +21,15 @@ def same_host(one: str, other: str) -> bool:
     return one == other or _plain(one) == _plain(other)
 
 
+def reachable_ip(text: str) -> str:
+    """Returns the IP address in its shortest form. Empty if the text is no IP address, or stands for all addresses of a machine."""
+    try:
+        address = ipaddress.ip_address(_plain(text))
+    except ValueError:
+        return ""
+    return "" if address.is_unspecified else str(address)
+
+
 def _plain(host: str) -> str:
     try:
         address = ipaddress.ip_address(host.partition("%")[0])

@@ -12,9 +12,12 @@ from msgspec import Struct
 
 from rostra.common.model.addresses import host_port
 from rostra.common.model.members import Member
+from rostra.common.model.servers import host_in
 
 ADMISSION_TAG: Final = "admit"
 """The gossip tag of a server that issues certificates: ``PORT:AUTHORITY``."""
+ADMISSION_HOST_TAG: Final = "admit_host"
+"""The gossip tag with the IP address of the admission port, if it is not that of the member. Versions before 0.6 ignore it."""
 EPOCH_TAG: Final = "epoch"
 """The gossip tag of a server with the epoch of the secrets in its log."""
 NODE_URI: Final = "rostra:node:"
@@ -115,7 +118,7 @@ def issuer_of(server: Member) -> Issuer | None:
     """None if the server issues no certificates."""
     port, _, authority = server.tags.get(ADMISSION_TAG, "").partition(":")
     is_port = port.isascii() and port.isdecimal() and len(port) <= 5 and 0 < int(port) < 65536
-    return Issuer(host_port(server.address, port), authority) if is_port else None
+    return Issuer(host_port(host_in(server, ADMISSION_HOST_TAG), port), authority) if is_port else None
 
 
 def node_accessor(node: str) -> str:

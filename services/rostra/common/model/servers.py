@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.common.model.addresses import host_port
+from rostra.common.model.addresses import host_port, reachable_ip
 from rostra.common.model.catalog import CONSUL_SERVICE, Service
 from rostra.common.model.members import Member, MemberStatus
 
@@ -24,6 +24,8 @@ EXPECT_TAG: Final = "expect"
 ENGINE_TAG: Final = "engine"
 """``engine=etcd`` on a server whose log is on etcd. Versions before 0.5 lack it."""
 ETCD: Final = "etcd"
+SERVER_HOST_TAG: Final = "rpc_host"
+"""The IP address of the server port, if it is not that of the member. Versions before 0.6 ignore it."""
 
 
 class Datacenter(Struct, frozen=True):
@@ -48,9 +50,14 @@ def are_on_etcd(servers: Iterable[Member]) -> bool:
     return any(server.tags.get(ENGINE_TAG) == ETCD for server in servers if server.status is not MemberStatus.LEFT)
 
 
+def host_in(member: Member, tag: str) -> str:
+    """The IP address in this tag, else that of the member. Other text is ignored, so that a tag cannot name a unix socket."""
+    return (reachable_ip(member.tags[tag]) if tag in member.tags else "") or member.address
+
+
 def server_address(member: Member) -> str:
     """HOST:PORT of the server's gRPC port, 8300 by default."""
-    return host_port(member.address, member.tags["port"])
+    return host_port(host_in(member, SERVER_HOST_TAG), member.tags["port"])
 
 
 def is_server(tags: Mapping[str, str], datacenter: str) -> bool:

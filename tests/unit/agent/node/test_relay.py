@@ -17,6 +17,7 @@ from rostra.agent.node.link import Link
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
+from rostra.common.model.identity import Identity
 from rostra.common.model.troubles import KINDS, Trouble
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
@@ -65,7 +66,7 @@ class World:
 
     async def gossip(self, tags: Any = None) -> Relay:
         nothing: Any = None
-        relay = Relay(own("gossip"), tags or Tags(), None, nothing, is_server=False)
+        relay = Relay(own("gossip"), tags or Tags(), None, nothing, Identity("n1", "id", "dc1"))
         self.handlers.add(processes_pb2_grpc.add_ProcessServiceServicer_to_server, relay)
         await self.run(relay)
         return relay
