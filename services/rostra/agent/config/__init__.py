@@ -8,6 +8,7 @@
 ``values``        checks and converts one value
 ``raw_values``    values before the merge, with their origins, and all problems and warnings
 ``merged``        merges the values of all sources
+``replica``       rules for a process with ``-servers``
 ``admission``     rules for a node that has its identity from ``-init`` or ``-invite``
 ``roles``         rules for roles, upstreams and role doors
 ``etcd``          rules for a log on etcd

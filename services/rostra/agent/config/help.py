@@ -34,8 +34,8 @@ _OF_ROLE: Final = {
     "consensus": "gossip catalog bootstrap* bind server-port consensus-engine etcd-*",
     "catalog": "gossip consensus observer *-query-time admission-port backup-to",
     "local": "gossip consensus catalog node-meta server-port enable-*-checks check_output_max_size containers kubernetes",
-    "dns": "gossip catalog client dns-* *domain recursor",
-    "gateway": "gossip catalog local client http* grpc-port *domain recursor *-query-time allow-write-http-from ui*",
+    "dns": "servers datacenter gossip catalog client dns-* *domain recursor",
+    "gateway": "servers datacenter gossip catalog local client http* grpc-port *domain recursor *-query-time allow-write-http-from ui*",
 }
 """Patterns for the flags that each role uses."""
 

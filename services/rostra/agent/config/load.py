@@ -22,6 +22,7 @@ from rostra.agent.config.merged import Merged, merge
 from rostra.agent.config.network import settle_addresses
 from rostra.agent.config.public_grpc import settle_public_grpc
 from rostra.agent.config.raw_values import Diagnostics
+from rostra.agent.config.replica import settle_replica, settle_replica_address
 from rostra.agent.config.roles import check_doors, settle_roles, settle_upstreams
 from rostra.agent.config.rules import (
     check_backups,
@@ -132,6 +133,7 @@ def _read(argv: Sequence[str], environ: Mapping[str, str], diagnostics: Diagnost
 
 def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> dict[str, Value]:
     """Applies the rules between settings. Returns the derived values by their path in ``Settings``."""
+    settle_replica(merged, role, machine, diagnostics, is_dev=is_dev)
     admitted = settle_admission(merged, diagnostics, is_dev=is_dev)
     settle_roles(merged, role, diagnostics)
     settle_etcd(merged, diagnostics, is_admitted=admitted.founds is not None)
@@ -150,6 +152,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     settle_http_timeouts(merged)
     settle_console(merged, diagnostics)
     tagged = settle_addresses(merged, machine, diagnostics)
+    settle_replica_address(merged, machine)
     renews_itself = RENEWS_ITSELF in admitted.extra
     settle_tls(merged, diagnostics, renews_itself=renews_itself)
     public_grpc = settle_public_grpc(merged, diagnostics)

@@ -51,6 +51,8 @@ def settle_roles(merged: Merged, role: str | None, diagnostics: Diagnostics) -> 
 def settle_upstreams(merged: Merged, role: str | None, diagnostics: Diagnostics) -> bool:
     """Decides the address of every upstream: the configured one, or a socket in the data folder. Returns whether the catalogs are found by
     gossip instead. A single role needs no ``-server``, so only gossip can tell it that its node is a client (``Wiring.use_servers``)."""
+    if merged.values["servers"] or "servers" in diagnostics.bad_paths:
+        return True
     here = set(merged.values["roles"])
     for upstream in ("gossip", "consensus", "catalog", "local"):
         path = f"upstreams.{upstream}"

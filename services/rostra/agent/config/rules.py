@@ -43,7 +43,7 @@ def settle_identity(merged: Merged, machine: Machine, diagnostics: Diagnostics) 
             merged.derive("node_id", str(uuid.UUID(values["node_id"])), merged.origins["node_id"])
         except ValueError:
             diagnostics.problem(merged.origin("node_id"), f"node_id: {shown(values['node_id'])} is not a UUID")
-    if "datacenter" in merged.given or has_gossip:
+    if "datacenter" in merged.given or has_gossip or values["servers"]:
         datacenter = values["datacenter"].lower()
         if not _DATACENTER.fullmatch(datacenter):
             diagnostics.problem(
@@ -252,6 +252,8 @@ def settle_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics, 
         if values["data_dir"]:
             diagnostics.ignore(merged.origin("data_dir"), "data_dir is not used: with -dev nothing is stored")
         merged.derive("data_dir", "", "-dev")
+        return
+    if values["servers"]:  # the folder of a replica has no sockets
         return
     if values["data_dir"] and (own := own_folder(values["data_dir"])) != values["data_dir"]:
         merged.derive("data_dir", own, merged.origins["data_dir"])

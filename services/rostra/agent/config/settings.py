@@ -520,6 +520,13 @@ class Roles(Group, frozen=True):
     grpc_addr: str
     """TCP address of the role door; empty: only the socket in the data folder, if there is one."""
     observer: bool
+    servers: tuple[str, ...]
+    """Where a replica looks for servers: addresses or names, each with or without the server port."""
+
+    @property
+    def is_replica(self) -> bool:
+        """Whether this process is a replica: it belongs to no node, and reads the gossip of a server."""
+        return bool(self.servers)
 
 
 class Settings(Group, frozen=True):

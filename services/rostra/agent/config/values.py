@@ -84,6 +84,8 @@ def from_text(key: Key, text: str) -> Value:
             return _check(key, _number(text, int, "a whole number"))
         case Kind.FLOAT:
             return _check(key, _number(text, float, "a number"))
+        case Kind.HOSTS if key.path == "servers":
+            return list_from_text(key, text)
         case Kind.STRINGS | Kind.HOSTS | Kind.NETWORKS:
             return _check(key, [text])
         case Kind.ROLES | Kind.TARGETS:
@@ -301,7 +303,7 @@ def _host(key: Key, text: str) -> str:
     text = text.strip()
     if is_look_up(text) or "provider=" in text:  # no message may quote it: it may have access keys
         if not key.path.startswith("retry_join"):
-            raise ValueError(f"exec= and provider= work only in {key.path.replace('start', 'retry')}")
+            raise ValueError(f"exec= and provider= work only in {'retry_join_wan' if key.path.endswith('wan') else 'retry_join'}")
         return read_look_up(text)
     if key.path == "etcd.endpoints" and "@" in text:  # no message may quote it
         raise ValueError("an address has no user and password: set etcd.user and etcd.password_file")

@@ -188,6 +188,8 @@ def nested(path: str, value: Any) -> dict[str, Any]:
 def outcome(key: Key, argv: list[str], machine: Machine, culprit: str) -> Support:
     """What became of one setting beside ``-dev``: told by what a user sees, not by the table."""
     beside = ["-dev", *(f'-hcl=tls {{ defaults {{ {name} = "some.pem" }} }}' for name in WITH_CERTIFICATES.get(key.path, ()))]
+    if key.path == "servers":
+        beside = ["-roles=dns", "-data-dir=data"]
     if key.path == "server_name":
         beside.append("-hcl=enable_agent_tls_for_checks = true")
     if key.path in ("backup.interval", "backup.keep", "backup.keep_daily"):

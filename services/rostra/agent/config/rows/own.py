@@ -10,6 +10,8 @@ TARGETS, STRING = Kind.TARGETS, Kind.STRING
 ROLES = (
     Key(WORKS, "roles", Kind.ROLES, (), "Roles of this process: gossip, consensus, catalog, dns, gateway, local; all for a server.",
         flags=("roles",), field="roles.run"),
+    Key(WORKS, "servers", Kind.HOSTS, (), "Run dns or the gateway as a replica without gossip. Addresses of servers, or one name for all: "
+        "host[:port][,...]. The port is ports.server if none is given.", flags=("servers",), field="roles.servers"),
     Key(WORKS, "upstreams.gossip", TARGETS, (), "Address of gossip in another process: host:port[,...] or unix:PATH.",
         flags=("gossip",), field="roles.gossip"),
     Key(WORKS, "upstreams.consensus", TARGETS, (), "Address of consensus in another process.", flags=("consensus",),
