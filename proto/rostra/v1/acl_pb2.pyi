@@ -460,6 +460,7 @@ class AclMembership(_message.Message):
     SEEN_NS_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
     FETCHES_KEYS_FIELD_NUMBER: _builtins.int
+    IS_EDGE_FIELD_NUMBER: _builtins.int
     is_server: _builtins.bool
     """Whether it was admitted as a server."""
     invitation_id: _builtins.str
@@ -476,6 +477,8 @@ class AclMembership(_message.Message):
     """The epoch of the secrets that it has."""
     fetches_keys: _builtins.bool
     """Whether it fetches gossip keys by itself. Agents before version 0.4 do not."""
+    is_edge: _builtins.bool
+    """Whether it is a replica of DNS or the gateway, which gets no gossip key. Needs level 6."""
     def __init__(
         self,
         *,
@@ -487,10 +490,11 @@ class AclMembership(_message.Message):
         seen_ns: _builtins.int = ...,
         epoch: _builtins.int = ...,
         fetches_keys: _builtins.bool = ...,
+        is_edge: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "epoch", b"epoch", "fetches_keys", b"fetches_keys", "invitation_id", b"invitation_id", "is_server", b"is_server", "key", b"key", "renewed_ns", b"renewed_ns", "seen_ns", b"seen_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "epoch", b"epoch", "fetches_keys", b"fetches_keys", "invitation_id", b"invitation_id", "is_edge", b"is_edge", "is_server", b"is_server", "key", b"key", "renewed_ns", b"renewed_ns", "seen_ns", b"seen_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -506,12 +510,15 @@ class AclInvitation(_message.Message):
     MAX_USES_FIELD_NUMBER: _builtins.int
     USES_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
+    FOR_EDGES_FIELD_NUMBER: _builtins.int
     for_servers: _builtins.bool
     """It admits servers. Unset: clients."""
     max_uses: _builtins.int
     """How many machines it admits; 0: any number."""
     uses: _builtins.int
     """How many it has admitted."""
+    for_edges: _builtins.bool
+    """It admits only replicas of DNS and the gateway. One for clients admits these too. Needs level 6."""
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
         """The policies that each admitted node gets on its own token. They give the invitation itself no right. Needs level 5."""
@@ -523,10 +530,11 @@ class AclInvitation(_message.Message):
         max_uses: _builtins.int = ...,
         uses: _builtins.int = ...,
         policies: _abc.Iterable[Global___AclLink] | None = ...,
+        for_edges: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_servers", b"for_servers", "max_uses", b"max_uses", "policies", b"policies", "uses", b"uses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_edges", b"for_edges", "for_servers", b"for_servers", "max_uses", b"max_uses", "policies", b"policies", "uses", b"uses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -960,6 +968,7 @@ class CreateInvitationRequest(_message.Message):
     TTL_NS_FIELD_NUMBER: _builtins.int
     NEVER_EXPIRES_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
+    FOR_EDGES_FIELD_NUMBER: _builtins.int
     for_servers: _builtins.bool
     """It admits servers. Unset: clients."""
     max_uses: _builtins.int
@@ -968,6 +977,8 @@ class CreateInvitationRequest(_message.Message):
     """Nanoseconds until it expires, one second to 365 days; 0: one hour."""
     never_expires: _builtins.bool
     """It never expires, and ttl_ns is ignored."""
+    for_edges: _builtins.bool
+    """It admits only replicas of DNS and the gateway. A server before version 0.6 ignores this, so check the invitation in the answer."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
@@ -987,10 +998,11 @@ class CreateInvitationRequest(_message.Message):
         ttl_ns: _builtins.int = ...,
         never_expires: _builtins.bool = ...,
         policies: _abc.Iterable[Global___AclLink] | None = ...,
+        for_edges: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_servers", b"for_servers", "header", b"header", "max_uses", b"max_uses", "never_expires", b"never_expires", "policies", b"policies", "ttl_ns", b"ttl_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_edges", b"for_edges", "for_servers", b"for_servers", "header", b"header", "max_uses", b"max_uses", "never_expires", b"never_expires", "policies", b"policies", "ttl_ns", b"ttl_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1101,6 +1113,7 @@ class AdmittedNode(_message.Message):
     INVITATION_ID_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
+    IS_EDGE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The node name."""
     is_server: _builtins.bool
@@ -1113,8 +1126,10 @@ class AdmittedNode(_message.Message):
     """Accessor ID of the invitation that it came with; empty: none, or unknown."""
     state: _builtins.str
     """Its status in gossip: alive, leaving, left or failed. absent: gossip does not list it. unverified: the member lacks the ID or the
-    address of the node in the catalog. unknown: the server cannot ask its gossip.
+    address of the node in the catalog. unknown: the server cannot ask its gossip. A replica is reporting, or after two minutes silent.
     """
+    is_edge: _builtins.bool
+    """Whether it is a replica of DNS or the gateway."""
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
         """The policies of its own token."""
@@ -1129,10 +1144,11 @@ class AdmittedNode(_message.Message):
         invitation_id: _builtins.str = ...,
         state: _builtins.str = ...,
         policies: _abc.Iterable[Global___AclLink] | None = ...,
+        is_edge: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "invitation_id", b"invitation_id", "is_server", b"is_server", "name", b"name", "policies", b"policies", "renewed_ns", b"renewed_ns", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "invitation_id", b"invitation_id", "is_edge", b"is_edge", "is_server", b"is_server", "name", b"name", "policies", b"policies", "renewed_ns", b"renewed_ns", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1239,6 +1255,7 @@ class RemoveAdmittedNodeResponse(_message.Message):
     INVITATION_ID_FIELD_NUMBER: _builtins.int
     IS_REVOKED_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
+    IS_EDGE_FIELD_NUMBER: _builtins.int
     was_admitted: _builtins.bool
     """Whether it had a record. Unset: only gossip knew it, as after an earlier removal."""
     is_server: _builtins.bool
@@ -1247,6 +1264,8 @@ class RemoveAdmittedNodeResponse(_message.Message):
     """Accessor ID of its invitation, if that could still admit a machine."""
     is_revoked: _builtins.bool
     """Whether this call has revoked that invitation."""
+    is_edge: _builtins.bool
+    """Whether it was a replica of DNS or the gateway, which has no gossip key."""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The names of its services, sorted."""
@@ -1259,10 +1278,11 @@ class RemoveAdmittedNodeResponse(_message.Message):
         invitation_id: _builtins.str = ...,
         is_revoked: _builtins.bool = ...,
         services: _abc.Iterable[_builtins.str] | None = ...,
+        is_edge: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["invitation_id", b"invitation_id", "is_revoked", b"is_revoked", "is_server", b"is_server", "services", b"services", "was_admitted", b"was_admitted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["invitation_id", b"invitation_id", "is_edge", b"is_edge", "is_revoked", b"is_revoked", "is_server", b"is_server", "services", b"services", "was_admitted", b"was_admitted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -285,6 +285,7 @@ class RestorePart(_message.Message):
     ANCESTORS_FIELD_NUMBER: _builtins.int
     HAS_KEY_BATCHES_FIELD_NUMBER: _builtins.int
     NEEDS_LEVEL_5_FIELD_NUMBER: _builtins.int
+    NEEDS_LEVEL_6_FIELD_NUMBER: _builtins.int
     restore_id: _builtins.bytes
     """ID of the restore, 16 random bytes."""
     number: _builtins.int
@@ -307,6 +308,8 @@ class RestorePart(_message.Message):
     """Whether the part may have KeyBatch frames. Without it, they are refused. Needs level 5."""
     needs_level_5: _builtins.bool
     """Whether the parts have a field that needs level 5."""
+    needs_level_6: _builtins.bool
+    """Whether the parts have a field that needs level 6."""
     @_builtins.property
     def terms(self) -> Global___RestoreTerms:
         """Set in a cluster that admits its nodes: the restore then keeps who belongs to it. That of the last part counts. Needs level 4."""
@@ -331,10 +334,11 @@ class RestorePart(_message.Message):
         ancestors: _abc.Iterable[_builtins.str] | None = ...,
         has_key_batches: _builtins.bool = ...,
         needs_level_5: _builtins.bool = ...,
+        needs_level_6: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "frames", b"frames", "has_coordinates", b"has_coordinates", "has_key_batches", b"has_key_batches", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "needs_level_5", b"needs_level_5", "number", b"number", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "frames", b"frames", "has_coordinates", b"has_coordinates", "has_key_batches", b"has_key_batches", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "needs_level_5", b"needs_level_5", "needs_level_6", b"needs_level_6", "number", b"number", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

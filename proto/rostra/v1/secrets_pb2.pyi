@@ -517,6 +517,7 @@ class SecretHolder(_message.Message):
     INDEX_FIELD_NUMBER: _builtins.int
     IS_ALIVE_FIELD_NUMBER: _builtins.int
     CHANGES_LEFT_FIELD_NUMBER: _builtins.int
+    IS_EDGE_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
     """server, client, invitation, token, or auth method. rights: the anonymous token or that of a node, which cannot be deleted."""
     name: _builtins.str
@@ -529,6 +530,8 @@ class SecretHolder(_message.Message):
     """Whether a node lives, and no other machine has its name in gossip or Raft."""
     changes_left: _builtins.int
     """How many further changes of the authority an invitation survives; -1: it is outdated."""
+    is_edge: _builtins.bool
+    """Whether a client is a replica of DNS or the gateway, or an invitation admits only such."""
     def __init__(
         self,
         *,
@@ -538,10 +541,11 @@ class SecretHolder(_message.Message):
         index: _builtins.int = ...,
         is_alive: _builtins.bool = ...,
         changes_left: _builtins.int = ...,
+        is_edge: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes_left", b"changes_left", "details", b"details", "index", b"index", "is_alive", b"is_alive", "kind", b"kind", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes_left", b"changes_left", "details", b"details", "index", b"index", "is_alive", b"is_alive", "is_edge", b"is_edge", "kind", b"kind", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -53,6 +53,8 @@ class Progress:
     """The nodes that the caller has removed."""
     is_done: bool = False
     """Whether only the files and the backup are left."""
+    has_replicas: bool = False
+    """Whether the cluster had replicas or an invitation for them, and so needs a new one."""
 
 
 def key_of(holder: Holder) -> str:
@@ -82,6 +84,7 @@ def plan(seen: Seen, stolen: Collection[str], keep: Collection[str] | None, earl
     ):
         return earlier
     progress = Progress(kept, sorted(stolen), "" if seen["BackupKey"] else None)
+    progress.has_replicas = any(each.get("Edge") for each in seen["Holders"]) or (earlier is not None and earlier.has_replicas)
     _require_servers(progress, seen)
     return progress
 

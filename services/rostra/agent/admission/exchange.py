@@ -37,6 +37,7 @@ class Admit(_Secret, frozen=True, tag="admit"):
     node: str
     key: str
     token: str
+    is_edge: bool = False
 
 
 class Renew(_Secret, frozen=True, tag="renew"):
@@ -73,6 +74,8 @@ class Answer(_Secret, frozen=True, omit_defaults=True):
     authorities: tuple[bytes, ...] = ()
     is_new: bool = False
     """With the authorities: the server still waits for the beginning of its cluster."""
+    knows_edges: bool = False
+    """With the authorities: the server reads ``Admit.is_edge``. An older one would admit a replica as a client."""
 
 
 async def ask(address: str, context: ssl.SSLContext, name: str, request: Request | Callable[[bytes], Request]) -> Answer:

@@ -65,7 +65,7 @@ class Office:
         CLIENT.set(host)
         try:
             if isinstance(request, ShowAuthority):
-                return Answer(authority=self._authorities(), is_new=self._catalog.is_new)
+                return Answer(authority=self._authorities(), is_new=self._catalog.is_new, knows_edges=True)
             async with self._failures.attempt(host, request):
                 answer = await (self._admit(request, host) if isinstance(request, Admit) else self._renew(request, host))
         except (BadRequest, Conflict, PermissionDenied) as error:
@@ -82,12 +82,15 @@ class Office:
         if admissions is None or reports is None:
             raise PermissionDenied("this cluster has no invitations")
         key = key_digest(read_public_key(request.key.encode()))  # a bad key must not use the invitation
-        terms = await admissions.admit(request.invitation, request.expires_s, request.node, request.token, key=key, host=host)
-        log.info("admitted a node", extra={"node": request.node, "as": "server" if terms.for_servers else "client", "from": host})
+        terms = await admissions.admit(
+            request.invitation, request.expires_s, request.node, request.token, key=key, host=host, is_edge=request.is_edge
+        )
+        kind = "server" if terms.for_servers else "replica" if request.is_edge else "client"
+        log.info("admitted a node", extra={"node": request.node, "as": kind, "from": host})
         if terms.for_servers:
             answer = Answer(heritage=reports.secrets(), servers=self._servers())
         else:
-            answer = self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host))
+            answer = self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host), is_edge=request.is_edge)
         in_log = self._catalog.secrets.present if self._catalog.secrets else None
         return replace(answer, epoch=in_log.epoch if in_log else 0)
 
@@ -96,20 +99,22 @@ class Office:
             return await self._auto_encrypt(request)
         key = key_digest(read_public_key(request.key.encode()))
         report = Membership(key=key, address=host, epoch=request.epoch or 0, fetches_keys=request.epoch is not None)
-        is_server, secrets = await reports.take(request.node, request.token, report, is_signed=is_signed(request, self._keys.public_key()))
-        if secrets is not None and is_server:
+        known, secrets = await reports.take(request.node, request.token, report, is_signed=is_signed(request, self._keys.public_key()))
+        if secrets is not None and known.is_server:
             answer = Answer(heritage=secrets, servers=self._servers())
         else:
-            answer = self._for_client(secrets or reports.secrets(), request, reports.own_address(request.node, request.advertised, host))
+            address = reports.own_address(request.node, request.advertised, host)
+            answer = self._for_client(secrets or reports.secrets(), request, address, is_edge=known.is_edge)
         if secrets is None:
             return answer
         return replace(answer, epoch=secrets.epoch, authorities=secrets.fingerprints)
 
-    def _for_client(self, secrets: Heritage, request: Admit | Renew, address: str) -> Answer:
+    def _for_client(self, secrets: Heritage, request: Admit | Renew, address: str, *, is_edge: bool) -> Answer:
         keys = self._keys
         chain = certify_member(secrets, "client", self._names, request.node, request.key.encode(), address, keys.lifetime, keys.date())
         trusted = "".join(secrets.trusted)
-        return Answer(authority=trusted, certificate=chain.decode(), gossip_keys=secrets.gossip_keys, servers=self._servers())
+        gossip_keys = () if is_edge else secrets.gossip_keys
+        return Answer(authority=trusted, certificate=chain.decode(), gossip_keys=gossip_keys, servers=self._servers())
 
     def _servers(self) -> tuple[str, ...]:
         """A certificate is renewed also while gossip does not answer."""

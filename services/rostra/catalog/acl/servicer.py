@@ -186,7 +186,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         if request.policies:
             await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         policies = await checked_links(self._tables, links_from_proto(request.policies))
-        terms = Invitation(request.for_servers, request.max_uses, policies=policies)
+        terms = Invitation(request.for_servers, request.max_uses, policies=policies, for_edges=request.for_edges)
         ttl_ns = None if request.never_expires else request.ttl_ns
         written = await self._write(self._admissions.new_invitation(terms, ttl_ns), request.header)
         assert isinstance(written, Token), "an invitation is a token"

@@ -2,6 +2,7 @@
 
 ``admissions``  makes invitations, and decides who joins
 ``invitations`` which invitations belong to the files of ``rostra init``, and which are outdated
+``edges``       the rules for replicas of DNS and the gateway
 ``holders``     finds all that can get a new secret
 ``members``     lists the admitted nodes, and removes one
 ``node_policies``  which policies a node's own token may get

@@ -16,6 +16,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.catalog.admission.edges import check_terms, require_kind, require_place
 from rostra.catalog.admission.invitations import description, invitation_of_files, replacement
 from rostra.catalog.admission.leases import may_store_record
 from rostra.catalog.cluster.admitted import BY_AUTHORITY, BY_INVITATION, is_admitted_server, membership_of
@@ -107,12 +108,13 @@ class Admissions:
         """The command that stores an invitation. ``ttl_ns`` None: it never expires."""
         if ttl_ns and not SECOND_NS <= ttl_ns <= MAX_TTL_NS:
             raise BadRequest("TTL: an invitation is valid for one second to 365 days", field="TTL")
+        check_terms(terms)
         self.servers()  # without them it would have no text
         now_ns = self._clock_ns()
         token = Token(
             str(uuid.uuid4()),
             str(uuid.uuid4()),
-            description(self._fingerprint, for_servers=terms.for_servers, is_for_files=is_for_files),
+            description(self._fingerprint, for_servers=terms.for_servers, is_for_files=is_for_files, for_edges=terms.for_edges),
             is_local=True,
             create_time_ns=now_ns,
             expiration_time_ns=0 if ttl_ns is None else now_ns + (ttl_ns or DEFAULT_TTL_NS),
@@ -163,7 +165,9 @@ class Admissions:
             raise NotReady("this server's gossip has not named the members yet")
         return servers[:MAX_ADDRESSES]
 
-    async def admit(self, secret: str, expires_s: int, node: str, node_secret: str, *, key: bytes = b"", host: str = "") -> Invitation:
+    async def admit(
+        self, secret: str, expires_s: int, node: str, node_secret: str, *, key: bytes = b"", host: str = "", is_edge: bool = False
+    ) -> Invitation:
         """Uses the invitation with this secret, and stores a token with ``node_secret`` for the node. A repeated request uses nothing.
         ``expires_s`` is what the text of the invitation says; it only chooses the words of a refusal. ``key`` is the digest of the node's
         public key, and ``host`` is where the request came from. Raises ``Unavailable`` while the name is not free."""
@@ -175,15 +179,17 @@ class Admissions:
         self.servers()  # without gossip, it is unknown who is alive
         with acting_for(secret or node_secret), self._parts.audit.record(Change("admit", "node", node, node_accessor(node))) as recording:
             invited, terms = self._invitation(secret, expires_s)
-            token = self._token(
-                node, node_secret, BY_INVITATION + invited, Membership(terms.for_servers, invited, key, host), terms.policies
-            )
+            require_kind(terms, is_edge=is_edge)
+            membership = Membership(terms.for_servers, invited, key, host, fetches_keys=is_edge, is_edge=is_edge)
+            token = self._token(node, node_secret, BY_INVITATION + invited, membership, () if is_edge else terms.policies)
             old = self._store.access.tokens.get(token.accessor_id)
             is_own = old is not None and digest(old.secret_id) == digest(node_secret)
-            if old is not None and is_own and old.description == token.description:
+            if old is not None and is_own and old.description == token.description and old.is_edge == is_edge:
                 recording.outcome = CommandOutcome(old.modify_index)
                 return terms
-            if not is_own:
+            if is_edge:
+                require_place(self._store, node)
+            elif not is_own:
                 self._require_free(node, old, terms, host)
             try:
                 recording.outcome = CommandOutcome(await self._use(AdmitNode(token, invited, old.modify_index if old else 0)))

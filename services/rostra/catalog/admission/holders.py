@@ -38,7 +38,7 @@ def member_holders(store: Store, tracker: MemberTracker, peers: Sequence[RaftMem
         if known.is_server:
             servers.add(key)
         address = known.address if node is None else node.address
-        yield Holder("server" if known.is_server else "client", name, address, record.create_index, is_alive)
+        yield Holder("server" if known.is_server else "client", name, address, record.create_index, is_alive, is_edge=known.is_edge)
     yield from (Holder("server", each.node_name, "in Raft, but not admitted") for each in peers if fold(each.node_name) not in servers)
 
 
@@ -55,7 +55,8 @@ async def access_holders(access: AccessTables, caller: str) -> list[Holder]:
             continue
         is_built_in = token.accessor_id == ANONYMOUS_TOKEN or (bool(token.node_identities) and bool(member_name(token)))
         if token.invitation is not None and not is_built_in:
-            found.append(Holder("invitation", token.accessor_id, token.description, changes_left=changes_left(token, secrets)))
+            left = changes_left(token, secrets)
+            found.append(Holder("invitation", token.accessor_id, token.description, changes_left=left, is_edge=token.invitation.for_edges))
         elif token.invitation is not None or _links_to(token, strong):
             found.append(Holder("rights" if is_built_in else "token", token.accessor_id, token.name or token.description))
     for key, method in access.auth_methods.items():

@@ -11,10 +11,11 @@ from rostra.common.model.admission import MAX_FORMER, Heritage, short_fingerprin
 _CA: Final = ", CA "
 
 
-def description(fingerprint: bytes, *, for_servers: bool, is_for_files: bool) -> str:
+def description(fingerprint: bytes, *, for_servers: bool, is_for_files: bool, for_edges: bool = False) -> str:
     """The description of an invitation whose text names the CA with this fingerprint."""
     origin = "" if is_for_files else ", by rostra invite"
-    return f"invitation for {'servers' if for_servers else 'clients'}{origin}{_CA}{short_fingerprint(fingerprint)}"
+    kind = "servers" if for_servers else "replicas" if for_edges else "clients"
+    return f"invitation for {kind}{origin}{_CA}{short_fingerprint(fingerprint)}"
 
 
 def invitation_of_files(access: AccessTables, *, for_servers: bool) -> Token | None:

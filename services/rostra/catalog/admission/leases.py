@@ -13,7 +13,8 @@ from rostra.common.model.consensus import Configuration
 from rostra.common.model.identity import Identity
 
 KEPT_S: Final = 3600.0
-"""The record of a server stays this long after its lease. A pod does not return under its name."""
+"""The record of a server stays this long after its lease, and that of a replica after its last report. A pod does not return under
+its name."""
 
 
 def may_store_record(configuration: Configuration, own: Identity, store_id: str, *, is_taken: bool) -> bool:
@@ -25,15 +26,15 @@ def may_store_record(configuration: Configuration, own: Identity, store_id: str,
     return (own.id, store_id) in namesakes and not (is_taken and len(namesakes) > 1)
 
 
-class FormerServers:
-    """The servers that have a record and no lease."""
+class FormerMembers:
+    """The servers and replicas that have a record and no lease. A replica never has one."""
 
     def __init__(self) -> None:
         self._since: dict[tuple[str, int], float] = {}
         """When each was first seen without a lease, by the name and the modify index of its record."""
 
     def look(self, records: Mapping[str, int], configuration: Configuration, now: float) -> list[str]:
-        """Returns the names whose records are due to end. ``records`` has the modify index of each server's record, by folded name. A
+        """Returns the names whose records are due to end. ``records`` has the modify index of each record, by folded name. A
         server reports at each start, so a short run between two looks restarts its time too."""
         leased = {fold(each.node_name) for each in configuration.members}
         self._since = {record: self._since.get(record, now) for record in records.items() if record[0] not in leased}

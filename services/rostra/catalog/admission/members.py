@@ -11,6 +11,7 @@ from typing import NoReturn
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
+from rostra.catalog.admission.edges import edge_state
 from rostra.catalog.admission.invitations import invitation_of_files
 from rostra.catalog.admission.node_policies import checked_links
 from rostra.catalog.cluster.admitted import fits, is_admitted_server, membership_of
@@ -80,7 +81,7 @@ class Members:
         for member in self._tracker.named(name):
             with suppress(RostraError):  # nobody believes the member any more, and a running one refutes this anyway
                 await self._gossip.force_leave(member.name)
-        return NodeRemoval(record is not None, is_server, invitation_id, revokes and bool(invitation_id), tuple(services))
+        return NodeRemoval(record is not None, is_server, invitation_id, revokes and bool(invitation_id), tuple(services), known.is_edge)
 
     async def step_aside(self) -> NoReturn:
         """Prepares the removal of this server, which another one must do: outside Raft, it cannot finish. Raises ``NotLeader`` when
@@ -120,7 +121,8 @@ class Members:
         node = self._store.nodes.get(fold(name))
         address = known.address if node is None else node.address
         policies = shown(self._store.access, record).policies
-        return AdmittedNode(name, known.is_server, address, known.renewed_ns, known.invitation_id, self._state(name), policies)
+        state = edge_state(known, time.time_ns()) if known.is_edge else self._state(name)
+        return AdmittedNode(name, known.is_server, address, known.renewed_ns, known.invitation_id, state, policies, known.is_edge)
 
     def _state(self, name: str) -> str:
         if not self._tracker.is_current:

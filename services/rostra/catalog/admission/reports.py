@@ -32,8 +32,8 @@ class Reports:
         assert heritage is not None
         return heritage
 
-    async def take(self, node: str, secret: str, report: Membership, *, is_signed: bool) -> tuple[bool, Heritage | None]:
-        """Returns whether the node is a server, and the secrets of the log. ``report`` has what the node says of itself. Raises
+    async def take(self, node: str, secret: str, report: Membership, *, is_signed: bool) -> tuple[Membership, Heritage | None]:
+        """Returns the stored membership, and the secrets of the log. ``report`` has what the node says of itself. Raises
         ``PermissionDenied`` unless the secret and the key are those of the admitted node with this name. ``is_signed``: the node has
         proved that it holds the key, which a client of version 0.3 cannot."""
         await FreshReads(self._parts).wait(Consistency.DEFAULT)
@@ -45,17 +45,17 @@ class Reports:
         known = token.membership or Membership()
         if known.key and (known.key != report.key or (not is_signed and (known.is_server or known.fetches_keys))):
             raise PermissionDenied(f"{node} was admitted with another private key, or its agent was set back to version 0.3")
-        is_server = known.is_server  # a server writes this itself, so it is never inferred
         if heritage is not None:
             new = replace(
                 report,
-                is_server=is_server,
+                is_server=known.is_server,  # a server writes this itself, so it is never inferred
+                is_edge=known.is_edge,
                 invitation_id=membership_of(store, token).invitation_id,
                 renewed_ns=time.time_ns(),
                 epoch=report.epoch if report.fetches_keys else heritage.epoch,  # version 0.3 does not confirm what it gets
             )
             await self._parts.writes.write(NoteMember(token.accessor_id, token.create_index, new))
-        return is_server, heritage
+        return known, heritage
 
     def own_address(self, node: str, advertised: str, host: str) -> str:
         """The address for a client's certificate: the advertised one if no other member has it, else the ``host`` that the request came

@@ -9,14 +9,13 @@ from collections.abc import Set
 from typing import Final
 
 from rostra.catalog import metrics
-from rostra.catalog.admission.leases import FormerServers
+from rostra.catalog.admission.leases import FormerMembers
 from rostra.catalog.cluster.absences import Absences
 from rostra.catalog.cluster.admitted import is_admitted_server, is_stranger, membership_of
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.access import AccessKind, RemoveAccess, Token
-from rostra.common.model.admission import node_accessor
 from rostra.common.model.authors import LEADER
 from rostra.common.model.catalog import SERF_HEALTH, Deregistration
 from rostra.common.model.consistency import Consistency
@@ -32,13 +31,15 @@ log = logging.getLogger("rostra.catalog")
 INTERVAL_S: Final = 1.0
 TURNS_FOR_LEASES: Final = 60
 """The leases of servers are compared with their records once in so many intervals."""
+NEW_LEADER_S: Final = 300.0
+"""A new leader lets no replica expire for this long, because none could report while there was no leader."""
 NEVER_NS: Final = 2**63
 
 
 class RollCall:
-    """Ends the records of clients that have not reported for ``lifetime_ns`` and of servers without a lease, deregisters the nodes that
-    have no record, and reports strangers in gossip. It also wakes the leader loop, because a member may fit when its node or its record
-    has changed."""
+    """Ends the records of clients that have not reported for ``lifetime_ns`` and those of silent replicas and of servers without a
+    lease. Deregisters the nodes that have no record, and reports strangers in gossip. It also wakes the leader loop, because a member may
+    fit when its node or its record has changed."""
 
     def __init__(self, parts: CatalogParts, members: MemberTracker, consensus: ConsensusClient, lifetime_ns: int) -> None:
         self._parts = parts
@@ -52,7 +53,9 @@ class RollCall:
         self._ended: Set[str] = frozenset()
         self._strangers: list[str] = []
         self._waits: Absences[str] = Absences()
-        self._former_servers = FormerServers()
+        self._former = FormerMembers()
+        self._term_since = (0, 0.0)
+        """The last term in which this server has led, and when that was first seen."""
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -61,7 +64,7 @@ class RollCall:
                 await asyncio.sleep(INTERVAL_S)
                 try:
                     if turn % TURNS_FOR_LEASES == 0:
-                        await self._end_former_servers()
+                        await self._end_former_members()
                     await self._look()
                 except RostraError as error:
                     log.debug("the records of the nodes cannot be compared now", extra={"reason": error})
@@ -117,23 +120,39 @@ class RollCall:
             log.warning("removed a node that has not reported for credential_lifetime", extra={"node": name})
         self._next_end_ns = next_end_ns
 
-    async def _end_former_servers(self) -> None:
-        """Every server keeps the time, so that a change of the leader does not restart it."""
+    async def _end_former_members(self) -> None:
+        """Ends the records of servers without a lease and of silent replicas. Every server keeps the time, so that a change of the leader
+        does not restart it. The time of the log would not do: it advances only with a write."""
         configuration, store = await self._consensus.get_configuration(), self._store
-        servers = [name for name in store.access.tokens.members if is_admitted_server(store, name)] if configuration.engine else []
-        records = {name: record.modify_index for name in servers if (record := store.access.member(name)) is not None}
-        leadership = self._parts.leadership.current
-        for name in self._former_servers.look(records, configuration, asyncio.get_running_loop().time()):
-            if leadership.is_leader:
-                command = RemoveAccess(AccessKind.TOKEN, node_accessor(name))
-                await self._parts.writes.write(command, only_in_term=leadership.term, author=LEADER)
+        records = {
+            name: record.modify_index
+            for name, key in store.access.tokens.members.items()
+            if (record := store.access.tokens.get(key)) and (record.is_edge or (configuration.engine and is_admitted_server(store, name)))
+        }
+        leadership, now = self._parts.leadership.current, asyncio.get_running_loop().time()
+        due = self._former.look(records, configuration, now)
+        if not leadership.is_leader:
+            return
+        if self._term_since[0] != leadership.term:
+            self._term_since = leadership.term, now
+        is_new_leader = now - self._term_since[1] < NEW_LEADER_S
+        for name in due:
+            record = self._store.access.member(name)
+            if record is None or record.modify_index != records[name] or (record.is_edge and is_new_leader):
+                continue
+            await self._parts.writes.write(RemoveAccess(AccessKind.TOKEN, record.accessor_id), only_in_term=leadership.term, author=LEADER)
+            if record.is_edge:
+                log.info("removed a replica that has not reported for an hour", extra={"node": name})
+            else:
                 metrics.ENDED_MEMBERS.labels("expired").inc()
                 log.info("removed a server that has had no lease for an hour", extra={"node": name})
 
     def _end_of(self, record: Token) -> int:
         """No report is noted before the log has the secrets. A record from a backup has the time of another log."""
         known, secrets = membership_of(self._store, record), next(iter(self._store.access.secrets), None)
-        return NEVER_NS if known.is_server or secrets is None else max(known.seen_ns, secrets.since_ns) + self._lifetime_ns
+        if known.is_server or known.is_edge or secrets is None:
+            return NEVER_NS
+        return max(known.seen_ns, secrets.since_ns) + self._lifetime_ns
 
     async def _report_strangers(self, present: object) -> None:
         """A newcomer gets as much time as a node that gossip misses."""

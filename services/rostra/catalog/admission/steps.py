@@ -92,6 +92,8 @@ def followers_of(
         if (record := store.access.member(name)) is None and key not in voting:
             continue
         noted = (record and record.membership) or Membership()
+        if noted.is_edge and key not in voting:  # its token can write a node with a serfHealth
+            continue
         is_server, is_current = noted.is_server or key in voting, noted.epoch == secrets.epoch
         if not (is_server or noted.fetches_keys) and key in known and is_before_reports(known[key].tags):
             renews_ns = (noted.renewed_ns or now_ns) + renews_after_ns

@@ -149,7 +149,7 @@ class PartMaker:
         """What all parts have in common, once the whole file is read. ``applied_index`` is the index of this cluster's log."""
         level = self._level
         part = RestorePart(self._restore_id, 0, b"", False, has_coordinates=level >= 2, needs_level_3=level >= 3, needs_level_4=level >= 4)
-        part = replace(part, has_key_batches=self._has_batches, needs_level_5=level >= 5)
+        part = replace(part, has_key_batches=self._has_batches, needs_level_5=level >= 5, needs_level_6=level >= 6)
         if not self._reader.is_from_consul:
             return part
         delay_ns = min(max([MIN_LOCK_DELAY_NS, *(session.lock_delay_ns for session in self.sessions)]), MAX_LOCK_DELAY_NS)

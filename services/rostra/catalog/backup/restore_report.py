@@ -83,6 +83,8 @@ class TrustReport:
             self.findings.append(_with_flag(finding(saved, "it differs from the file, and stays as it is now"), saved))
 
     def _note(self, token: Token, change: str, *, manages: bool) -> None:
+        if token.is_edge and change == STAYS_DELETED:  # replicas come and go
+            return
         rank = 0 if manages else 2 if is_admission(token) else 1
         self._ranks[rank].append(TokenChange(shown(token.accessor_id), shown(token.description), change, manages))
         self._ordinary[change] += rank == 1

@@ -54,4 +54,5 @@ def _describes(node: Node, member: Member) -> bool:
 def _has_record(store: Store, member: Member) -> bool:
     if member.tags.get(ROLE_TAG) == SERVER_ROLE:
         return is_admitted_server(store, member.name)
-    return fold(member.name) in store.access.tokens.members
+    record = store.access.tokens.get(store.access.tokens.members.get(fold(member.name), ""))
+    return record is not None and not record.is_edge

@@ -82,7 +82,7 @@ class TokenTable(AccessTable[Token]):
     """Tokens by folded accessor ID, also by the digest of their secret and in order of expiration. ``by_auth_method`` counts those of each
     auth method; the name of other tokens is empty. ``members`` has the keys of the records of admitted nodes by the node's name in lower
     case, and ``member_changes`` counts their changes. ``credentials_digest`` changes with the members, the invitations and the management
-    tokens, but not when a member reports."""
+    tokens, but not when a member reports. It leaves replicas out, and ``member_changes`` leaves out their reports."""
 
     __slots__ = ("_expirations", "by_auth_method", "credentials_digest", "member_changes", "members")
 
@@ -101,12 +101,13 @@ class TokenTable(AccessTable[Token]):
             self._expirations.remove((old.expiration_time_ns, key))
         if record is not None and record.expiration_time_ns:
             self._expirations.add((record.expiration_time_ns, key))
+        is_edge_report = old is not None and record is not None and old.is_edge and record.is_edge
         for token, number in ((old, -1), (record, 1)):
             if token is not None:
                 self.by_auth_method[token.auth_method] += number
                 self.credentials_digest ^= _credential_digest(token)
                 if token.node_identities and (name := member_name(token).lower()):
-                    self.member_changes += 1
+                    self.member_changes += not is_edge_report
                     if number < 0:
                         self.members.pop(name, None)
                     else:
@@ -180,9 +181,9 @@ def member_name(token: Token) -> str:
 
 
 def _credential_digest(token: Token) -> int:
-    """The part of the token in ``credentials_digest``; 0 for an ordinary token, and for that of a login."""
+    """The part of the token in ``credentials_digest``; 0 for an ordinary token, and for that of a login or a replica."""
     manages = not token.auth_method and any(link.id == MANAGEMENT_POLICY for link in token.policies)
-    if not (manages or token.invitation is not None or (token.node_identities and member_name(token))):
+    if not (manages or token.invitation is not None or (token.node_identities and not token.is_edge and member_name(token))):
         return 0
     member = token.membership and (token.membership.is_server, token.membership.key, *(link.id for link in token.policies))
     return int.from_bytes(hashlib.sha256(repr((token.accessor_id, token.secret_id, manages, member)).encode()).digest())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from rostra.cli.commands.node import FORBIDDEN, print_with_policies, what_remains
+from rostra.cli.commands.node import FORBIDDEN, kind_of, print_with_policies, what_remains
 from rostra.cli.commands.rotate import changes_left
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
@@ -30,21 +30,26 @@ def run(arguments: Sequence[str]) -> None:
     )
     add_http_flags(parser)
     parser.switch("server", "Invite servers instead of clients.")
+    parser.switch("edge", "Invite only replicas: rostra dns and rostra gateway with -servers. Each start needs it, so add -ttl never.")
     parser.unsigned("uses", "Admit at most this many machines. By default, any number.")
     parser.value("ttl", "How long the invitation is valid, such as 10m or 24h, or never for no expiry.", default="1h", metavar="duration")
     parser.values("policy", "Give each machine this policy, so that its files, containers and pods need no token.", metavar="name")
     options = parser.parse(arguments)
     api, wish = Api(options), {"Server": options.server, "Uses": options.uses, "TTL": options.ttl}
+    if options.edge:
+        wish["Edge"] = True
     if options.policy:
         wish["Policies"] = [{"Name": name} for name in options.policy]
     try:
         made = json.loads(api.ask("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(wish).encode()).body)
     except Refused as error:
+        if options.edge and (error.code == NOT_IMPLEMENTED or 'unknown field "Edge"' in error.reason):
+            raise Unsupported("-edge needs version 0.6 on this agent and on all servers") from None
         if options.policy and (error.code == NOT_IMPLEMENTED or 'unknown field "Policies"' in error.reason):
             raise Unsupported("-policy needs version 0.5 on this agent and on all servers") from None
         raise
     validity = f"valid until {_time(made['ExpirationTime'])}" if made["ExpirationTime"] else "valid until it is revoked"
-    complain(f"Invitation {made['ID']} for {_kind(options.server)}, {validity}")
+    complain(f"Invitation {made['ID']} for {kind_of(wish)}s, {validity}")
     print_line(made["Invitation"])
 
 
@@ -60,7 +65,7 @@ def run_list(arguments: Sequence[str]) -> None:
         return
     outdated = {name for name, left in changes_left(api).items() if left < 0} if found else set()
     expiry = {each["ID"]: "outdated" if each["ID"] in outdated else _time(each["ExpirationTime"]) for each in found}
-    rows = [(each["ID"], _kind(each["Server"]), f"{each['Used']} of {each['Uses'] or 'any'}", expiry[each["ID"]]) for each in found]
+    rows = [(each["ID"], f"{kind_of(each)}s", f"{each['Used']} of {each['Uses'] or 'any'}", expiry[each["ID"]]) for each in found]
     print_with_policies([("ID", "For", "Used", "Expires"), *rows], found)
     if outdated:
         complain("An outdated invitation names a CA of six or more changes ago. Replace it by rostra secrets export, or rostra invite.")
@@ -102,10 +107,6 @@ def run_revoke(arguments: Sequence[str]) -> None:
     else:  # the agent or the server has version 0.3
         api.change("DELETE", path, "deleting the token of the node")
     print_line(f"Revoked the token of {options.node}")
-
-
-def _kind(is_server: bool) -> str:
-    return "servers" if is_server else "clients"
 
 
 def _time(text: str | None) -> str:

@@ -19,7 +19,7 @@ TOO_OLD = (405, 501)
 
 
 def run_list(arguments: Sequence[str]) -> None:
-    parser = Parser("node list", "Lists the nodes that the cluster has admitted, also those that are off.")
+    parser = Parser("node list", "Lists the nodes and replicas that the cluster has admitted, also those that are off.")
     add_http_flags(parser)
     parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
@@ -66,7 +66,7 @@ def run_remove(arguments: Sequence[str]) -> None:
         "node remove",
         """
         Removes a node for good, also while it runs. It leaves the catalog and DNS, and gets no later key or certificate. A server also
-        leaves Raft. Then the gossip key is changed.
+        leaves Raft. Then the gossip key is changed. A replica has no such key, and exits.
 
         If the command is interrupted, run it again.
         """,
@@ -92,6 +92,8 @@ def run_remove(arguments: Sequence[str]) -> None:
         print_line(line)
     if options.revoke_invitation and not done["InvitationRevoked"]:
         print_line("Revoked no invitation: the cluster knows no valid one of this node. rostra invite list shows the others")
+    if done.get("Edge"):  # it has no gossip key
+        return
     if older := [each["Node"] for each in api.get("/v1/acl/nodes", "listing the nodes", list) if not each["RenewalTime"]]:
         print_line(
             f"The servers still accept its certificate if version 0.3 has issued it, until all nodes have renewed theirs. {len(older)} "
@@ -103,6 +105,11 @@ def run_remove(arguments: Sequence[str]) -> None:
     rotate.change(api, "gossip-key")
     with suppress(RostraError):  # a running node has refuted the server's force-leave, and cannot refute this one
         api.put(path_of("agent", "force-leave", name), "marking the member as left")
+
+
+def kind_of(record: Mapping[str, Any]) -> str:
+    """The kind of a node, or of those that an invitation admits. An agent before version 0.6 shows a replica as a client."""
+    return "server" if record["Server"] else "replica" if record.get("Edge") else "client"
 
 
 def _policy_names(record: Mapping[str, Any]) -> str:
@@ -141,5 +148,4 @@ def _refuse_own_agent(api: Api, name: str) -> None:
 def _row(node: Mapping[str, Any]) -> tuple[str, ...]:
     date = node["RenewalTime"]
     renewed = f"{date[:10]} {date[11:19]} UTC" if date else "unknown"
-    kind = "server" if node["Server"] else "client"
-    return (node["Node"], kind, node["Address"] or "unknown", renewed, node["InvitationID"] or "-", node["State"])
+    return (node["Node"], kind_of(node), node["Address"] or "unknown", renewed, node["InvitationID"] or "-", node["State"])

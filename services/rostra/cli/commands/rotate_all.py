@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 from rostra.cli import exits
 from rostra.cli.access_objects import ANONYMOUS
 from rostra.cli.commands import rotate, rotate_backup_key
-from rostra.cli.commands.secrets_folder import SecretsFolder
+from rostra.cli.commands.secrets_folder import EDGE_INVITE, SecretsFolder
 from rostra.cli.files import text_of
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
@@ -50,6 +50,8 @@ def run(arguments: Sequence[str]) -> int:
         try:
             _rotate(folder, progress, seen, file)
             folder.export()
+            if progress.has_replicas or (folder.path / EDGE_INVITE).exists():
+                folder.invite_replicas()
             is_saved = rotate.wait_for_backup(folder.api)
         except (KeyboardInterrupt, RostraError):
             complain("Not finished. Repeat the command to continue.")
@@ -77,7 +79,7 @@ def _parse(arguments: Sequence[str]) -> Namespace:
     )
     add_http_flags(parser)
     parser.values("stolen", "A node to remove. Several have commas between them.", metavar="name")
-    parser.values("keep", "All your servers and clients, also those that are off, or @FILE. Every other node is removed.", metavar="names")
+    parser.values("keep", "All your servers, clients and replicas, also if off, or @FILE. Every other node is removed.", metavar="names")
     parser.values("keep-auth-method", "With -yes, an auth method of yours whose logins can read secrets.", metavar="name")
     parser.switch("etcd-login-revoked", "Confirm that the servers have a new login for etcd, and that the old one is revoked.")
     parser.switch("yes", "Do not ask. It needs -keep.")
@@ -110,10 +112,15 @@ def _confirm(options: Namespace, progress: Progress, seen: Seen) -> None:
     going = unwanted(progress, seen)
     staying = [each for each in seen["Holders"] if progress.kept.get(key_of(each)) == each["Index"]]
     groups = (("keep", staying), ("remove", going))
-    rows = [(action, each["Kind"], each["Name"], each["Details"]) for action, holders in groups for each in holders]
+    rows = [(action, _kind(each), each["Name"], each["Details"]) for action, holders in groups for each in holders]
     print_table([("Action", "Kind", "Name", "Details"), *rows])
     for name in sorted(_names(options.stolen) - {each["Name"].lower() for each in going}):
         complain(f"Warning: no member has the name {name}. Check that it was removed before.")
+    if progress.has_replicas:
+        complain(
+            f"Warning: each replica that is not kept exits, and none can start until it has the new {EDGE_INVITE}, which is written at the "
+            "end. DNS and the API are down for their users meanwhile. To avoid that, keep the replicas that run."
+        )
     if not seen["BackupKey"] and progress.backup_key is None:
         complain("Warning: backups are not sealed. First revoke the thief's access to their place, or they reveal the new secrets.")
     if seen["Engine"] and not options.etcd_login_revoked:
@@ -126,6 +133,10 @@ def _confirm(options: Namespace, progress: Progress, seen: Seen) -> None:
         raise BadRequest("Nothing was changed. Without a terminal, name all your nodes with -keep, and add -yes")
     elif not is_agreed('Is everything that is marked "keep" yours?'):
         raise Conflict("Nothing was changed. Name each node that is not yours with -stolen")
+
+
+def _kind(holder: Holder) -> str:
+    return "replica" if holder["Kind"] in NODES and holder.get("Edge") else str(holder["Kind"])
 
 
 def _rotate(folder: SecretsFolder, progress: Progress, seen: Seen, file: Path) -> None:
@@ -150,8 +161,8 @@ def _take(step: Step, folder: SecretsFolder, progress: Progress, seen: Seen) -> 
         case Step.REMOVE:
             for holder in unwanted(progress, seen):
                 _patiently(partial(_remove, api, holder))
-                print_line(f"Removed: {holder['Kind']} {holder['Name']}")
-                if holder["Kind"] in NODES:
+                print_line(f"Removed: {_kind(holder)} {holder['Name']}")
+                if holder["Kind"] in NODES and not holder.get("Edge"):
                     progress.removed.append(holder["Name"])
         case Step.BACKUP_KEY:
             try:

@@ -7,7 +7,7 @@ import json
 import uuid
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -22,6 +22,8 @@ from rostra.common.durable import make_folder, replace_file
 from rostra.common.model.admission import fingerprint_of
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest, Conflict
+
+EDGE_INVITE: Final = "edge.invite"
 
 
 class SecretsFolder:
@@ -83,6 +85,16 @@ class SecretsFolder:
         for name, text in (("cluster.json", cluster.text), ("invite", invite), ("authority.pem", cluster.heritage.authority)):
             replace_file((self.path / name).resolve(), text.encode())
         print_line(f"Wrote cluster.json, invite, authority.pem and admin.env to {self.path}")
+
+    def invite_replicas(self) -> None:
+        """Writes an invitation for replicas that never expires. One that an interrupted run has written stays."""
+        file = self.path / EDGE_INVITE
+        with contextlib.suppress(FileNotFoundError, BadRequest, ValueError):
+            if token_of(with_token(self._options, read_invitation(decode(file.read_bytes())).secret)) is not None:
+                return
+        answer = self.api.ask("PUT", "/v1/acl/invitation", "inviting the replicas", body=b'{"Edge": true, "TTL": "never"}')
+        replace_file(file.resolve(), f"{json.loads(answer.body)['Invitation']}\n".encode())
+        print_line(f"Wrote {file}. Give it to the replicas now: none can start with its old invitation")
 
     def _secret(self) -> str:
         token = token_of(self.api)

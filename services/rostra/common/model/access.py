@@ -99,6 +99,8 @@ class Invitation(Struct, frozen=True, gc=False):
     max_uses: int = 0
     uses: int = 0
     policies: tuple[Link, ...] = ()
+    for_edges: bool = False
+    """It admits only replicas of DNS and the gateway."""
 
 
 class Membership(Struct, frozen=True, gc=False):
@@ -112,6 +114,7 @@ class Membership(Struct, frozen=True, gc=False):
     seen_ns: int = 0
     epoch: int = 0
     fetches_keys: bool = False
+    is_edge: bool = False
 
 
 class AdmittedNode(Struct, frozen=True):
@@ -125,6 +128,7 @@ class AdmittedNode(Struct, frozen=True):
     state: str
     policies: tuple[Link, ...] | None = ()
     """None: the server is too old to tell."""
+    is_edge: bool = False
 
 
 class Token(Struct, frozen=True, gc=False):
@@ -165,6 +169,11 @@ class Token(Struct, frozen=True, gc=False):
     def offered_policies(self) -> tuple[Link, ...]:
         """The policies that an invitation gives to nodes. The token itself gets no right from them."""
         return () if self.invitation is None else self.invitation.policies
+
+    @property
+    def is_edge(self) -> bool:
+        """Whether the token is the record of a replica of DNS or the gateway."""
+        return self.membership is not None and self.membership.is_edge
 
     def is_expired(self, time_ns: int) -> bool:
         """Whether the token is no longer valid at that time."""

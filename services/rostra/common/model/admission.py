@@ -26,6 +26,8 @@ MAX_FORMER: Final = 6
 """So many former authorities are kept, with their bridges. All secrets must fit into one line of the admission port."""
 MAX_CLAIMS: Final = 256
 """In one call of ``CheckMembers``."""
+EDGE_REPORT_S: Final = 60.0
+"""A replica reports this often, because gossip does not show whether it runs."""
 
 
 class Issuer(NamedTuple):
@@ -43,6 +45,7 @@ class NodeRemoval(Struct, frozen=True):
     invitation_id: str
     is_revoked: bool
     services: tuple[str, ...]
+    is_edge: bool = False
 
 
 class Heritage(Struct, frozen=True, rename="pascal", omit_defaults=True):

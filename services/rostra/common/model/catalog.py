@@ -237,6 +237,7 @@ class RestorePart(Struct, frozen=True):
     ancestors: tuple[str, ...] = ()
     has_key_batches: bool = False
     needs_level_5: bool = False
+    needs_level_6: bool = False
 
 
 class CoordinateUpdate(Struct, frozen=True):

@@ -107,12 +107,16 @@ class AccessClient(ServerClient):
         """Makes an invitation. Returns its token without the secret, and the text for ``-invite``."""
         request = acl_pb2.CreateInvitationRequest(
             for_servers=terms.for_servers,
+            for_edges=terms.for_edges,
             max_uses=terms.max_uses,
             ttl_ns=ttl_ns,
             never_expires=never_expires,
             policies=links_to_proto(terms.policies),
         )
         answer = await self._call("CreateInvitation", request, Repeat.NEVER)
+        if terms.for_edges and not answer.token.invitation.for_edges:
+            await self.delete(AccessKind.TOKEN, answer.token.accessor_id)
+            raise Unsupported("an invitation for replicas needs version 0.6 on all servers")
         if terms.policies and not answer.token.invitation.policies:
             await self.delete(AccessKind.TOKEN, answer.token.accessor_id)
             raise Unsupported("an invitation with a policy needs version 0.5 on all servers")
@@ -133,7 +137,7 @@ class AccessClient(ServerClient):
         """Removes an admitted node. Raises ``NotFound``, and ``Conflict`` if the other servers would have no quorum."""
         request = acl_pb2.RemoveAdmittedNodeRequest(name=name, revoke_invitation=revoke_invitation)
         done = await self._call("RemoveAdmittedNode", request, Repeat.NEVER)
-        return NodeRemoval(done.was_admitted, done.is_server, done.invitation_id, done.is_revoked, tuple(done.services))
+        return NodeRemoval(done.was_admitted, done.is_server, done.invitation_id, done.is_revoked, tuple(done.services), done.is_edge)
 
     async def delete(self, kind: AccessKind, record_id: str) -> int:
         """Removes a record. An unknown one is no error. Returns the log index."""

@@ -85,6 +85,7 @@ class Holder(Struct, frozen=True):
     index: int = 0
     is_alive: bool = False
     changes_left: int = 0
+    is_edge: bool = False
 
 
 class Holders(Struct, frozen=True):

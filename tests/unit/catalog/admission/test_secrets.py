@@ -94,7 +94,7 @@ async def test_only_its_own_token_reports_for_a_node_and_no_report_makes_it_a_se
         with pytest.raises(PermissionDenied, match="no member"):
             await reports(world).take(name, token, Membership(), is_signed=True)
     for _ in range(2):
-        assert (await reports(world).take("WEB", secret, Membership(is_server=True), is_signed=True))[0] is False
+        assert (await reports(world).take("WEB", secret, Membership(is_server=True), is_signed=True))[0].is_server is False
 
 
 async def test_a_client_gets_no_address_of_another_member(world: World) -> None:

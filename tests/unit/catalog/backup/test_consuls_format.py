@@ -74,7 +74,7 @@ def test_each_field_has_consuls_name_or_is_known_to_be_ours() -> None:
     kinds = types_in(stored(every_field())) - {HistoryPrefix, PastChange, Stamp}  # these are in the file as frames
     assert {f"{kind.__name__}.{field.attribute}" for kind in kinds for field in _fields(kind) if field.is_own} == {
         "Token.invitation", "Invitation.for_servers", "Invitation.max_uses", "Invitation.uses", "Invitation.policies",
-        "Token.membership", "Token.account", *(f"Membership.{name}" for name in Membership.__struct_fields__),
+        "Invitation.for_edges", "Token.membership", "Token.account", *(f"Membership.{name}" for name in Membership.__struct_fields__),
         "Check.status_since_ns", "CheckDefinition.h2ping_plaintext", "CheckDefinition.success_before_passing",
         "CheckDefinition.failures_before_critical", "CheckDefinition.failures_before_warning", "Session.owns_node", "Policy.origin",
         "Role.origin", "Token.origin", "Bootstrap.accessor_id", "Bootstrap.create_index", "ServiceQuery.written_empty",

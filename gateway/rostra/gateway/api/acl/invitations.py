@@ -23,12 +23,13 @@ from rostra.gateway.http.request import Request
 
 class InvitationBody(Body):
     """``PUT /v1/acl/invitation``. ``uses`` 0: any number of machines. ``ttl`` is a duration, by default one hour, or ``never``. Each
-    admitted node gets ``policies`` on its own token."""
+    admitted node gets ``policies`` on its own token. ``edge``: it admits only replicas of DNS and the gateway."""
 
     server: bool = False
     uses: Annotated[int, Meta(ge=0, le=2**31 - 1)] = 0
     ttl: str = field(default="", name="TTL")
     policies: tuple[LinkBody, ...] = ()
+    edge: bool = False
 
 
 class InvitationRecord(Struct, rename="pascal"):
@@ -42,6 +43,7 @@ class InvitationRecord(Struct, rename="pascal"):
     create_time: str
     expiration_time: str | None
     policies: Sequence[LinkRecord]
+    edge: bool
     invitation: str | UnsetType = UNSET
 
 
@@ -64,7 +66,7 @@ class InvitationEndpoints(AclSubject):
             ttl_ns = min(max(round(parse_duration(wish.ttl) * 1e9), 1), 2**62) if wish.ttl and not is_lasting else 0
         except ValueError:
             raise BadRequest("TTL: expected a duration such as 30m", field="TTL") from None
-        terms = Invitation(wish.server, wish.uses, policies=tuple(Link(each.id, each.name) for each in wish.policies))
+        terms = Invitation(wish.server, wish.uses, policies=tuple(Link(each.id, each.name) for each in wish.policies), for_edges=wish.edge)
         token, text = await self._asked(request).invite(terms, ttl_ns, never_expires=is_lasting)
         return self._json(request, _record(token, text))
 
@@ -86,4 +88,6 @@ def _record(token: Token, text: str = "") -> InvitationRecord:
     terms = token.invitation or Invitation()
     created, expires = format_time(token.create_time_ns), format_time(token.expiration_time_ns) if token.expiration_time_ns else None
     policies = [LinkRecord(link.id, link.name) for link in terms.policies]
-    return InvitationRecord(token.accessor_id, terms.for_servers, terms.max_uses, terms.uses, created, expires, policies, text or UNSET)
+    return InvitationRecord(
+        token.accessor_id, terms.for_servers, terms.max_uses, terms.uses, created, expires, policies, terms.for_edges, text or UNSET
+    )

@@ -28,6 +28,7 @@ class AdmittedNodeRecord(Struct, rename="pascal"):
     invitation_id: str = field(name="InvitationID")
     state: str
     policies: Sequence[LinkRecord] | None
+    edge: bool
 
 
 class NodePoliciesBody(Body):
@@ -44,6 +45,7 @@ class NodeRemovalRecord(Struct, rename="pascal"):
     invitation_id: str = field(name="InvitationID")
     invitation_revoked: bool
     services: Sequence[str]
+    edge: bool
 
 
 class NodeEndpoints(AclSubject):
@@ -70,10 +72,11 @@ class NodeEndpoints(AclSubject):
 
     async def remove(self, request: Request) -> Answer:
         done = await self._asked(request).remove_node(request.tail, revoke_invitation=is_set(request.parameters, "revoke-invitation"))
-        return self._json(request, NodeRemovalRecord(done.was_admitted, done.is_server, done.invitation_id, done.is_revoked, done.services))
+        record = NodeRemovalRecord(done.was_admitted, done.is_server, done.invitation_id, done.is_revoked, done.services, done.is_edge)
+        return self._json(request, record)
 
 
 def _record(node: AdmittedNode) -> AdmittedNodeRecord:
     renewed = format_time(node.renewed_ns) if node.renewed_ns else None
     policies = None if node.policies is None else [LinkRecord(link.id, link.name) for link in node.policies]
-    return AdmittedNodeRecord(node.name, node.is_server, node.address, renewed, node.invitation_id, node.state, policies)
+    return AdmittedNodeRecord(node.name, node.is_server, node.address, renewed, node.invitation_id, node.state, policies, node.is_edge)

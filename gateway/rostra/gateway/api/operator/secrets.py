@@ -94,7 +94,8 @@ class SecretsRecord(Struct, rename="pascal"):
 
 class HolderRecord(Struct, rename="pascal"):
     """What can get a new secret. ``kind`` is server, client, invitation, token or auth method; or rights, for the anonymous token and that
-    of a node. ``index`` is that of the admission or last change. ``changes_left``: the changes of the CA that an invitation survives."""
+    of a node. ``index`` is that of the admission or last change. ``changes_left``: the changes of the CA that an invitation survives.
+    ``edge``: the client is a replica, or the invitation admits only such."""
 
     kind: str
     name: str
@@ -102,6 +103,7 @@ class HolderRecord(Struct, rename="pascal"):
     index: int
     alive: bool
     changes_left: int
+    edge: bool
 
 
 class HoldersRecord(Struct, rename="pascal"):
