@@ -24,7 +24,9 @@ Query: TypeAlias = Mapping[str, str | Sequence[str]]
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 2.0
 """Between two tries. It doubles each time."""
-OVERLOADED: Final = frozenset({429, 502, 503, 504})
+OVERLOADED: Final = frozenset({429, 503})
+UNANSWERED: Final = frozenset({502, 504})
+"""A load balancer has passed the request on, and got no answer."""
 UNDONE: Final = (
     "No cluster leader", "No known Consul servers", "failed to get conn", "rpc error getting client",
     "No known servers", "no catalog answers", "no catalog has answered",
@@ -128,9 +130,10 @@ class Http:
             return answer
         text = _text(answer)
         is_undone = answer.status in OVERLOADED or (answer.status == 500 and any(part in text for part in UNDONE))
+        is_unknown = answer.status in UNANSWERED or (answer.status == 500 and any(part in text for part in UNKNOWN))
         if is_undone or (answer.status == 403 and self._has_new_token()):
             call.may_be_done = was_maybe_done
-        elif answer.status != 500 or not any(part in text for part in UNKNOWN):
+        elif not is_unknown:
             return answer
         call.failure = call.last_error = f"{answer.status} {text}"
         return None

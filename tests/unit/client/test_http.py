@@ -89,6 +89,14 @@ async def test_a_conditional_write_whose_outcome_the_agent_does_not_know_has_an_
         await client.keys.put("a", b"2", expected=None)
 
 
+@pytest.mark.parametrize("status", [502, 504])
+async def test_if_a_load_balancer_got_no_answer_only_a_repeatable_write_is_repeated(agent: SmallAgent, client: Client, status: int) -> None:
+    agent.script(answer(b"<html>", status), answer(True), answer(b"<html>", status), answer(False))
+    assert await client.keys.put("a", b"1")
+    with pytest.raises(OutcomeUnknown):
+        await client.keys.put("a", b"2", expected=None)
+
+
 async def test_the_time_of_a_call_is_limited(agent: SmallAgent, client: Client) -> None:
     with stopped_clock() as move:  # the time runs out once the request has arrived
 
