@@ -12,13 +12,13 @@ image:
 #   none  Nothing: anyone who reaches an agent has full control. The Secrets are optional, and hold configuration files.
 security: init
 
-ui: true  # the web console, on the servers
+ui: true  # the web console, on the servers and the gateway replicas
 
 commonLabels: {}  # for all objects and pods
 clusterDomain: cluster.local  # that of Kubernetes, for the names in the servers' certificates
 ipv6: false  # set it if the first address of the pods and machines is an IPv6 address
 
-# Configuration for all agents: a map with the keys of a JSON file, or text in HCL. It overrides that of the chart.
+# Configuration for all agents and replicas: a map with the keys of a JSON file, or text in HCL. It overrides that of the chart.
 # It is stored in a ConfigMap, so keep secrets out of it.
 extraConfig: {}
 
@@ -84,6 +84,28 @@ clients:
   tolerations:
     - {operator: Exists, effect: NoSchedule}
   affinity: {}
+
+# Stateless replicas, which belong to no node. Both kinds also take the keys of "servers" from extraConfig to topologySpreadConstraints.
+gatewayReplicas:  # the API and the console, behind the Service rostra-gateway-replica
+  enabled: false
+  replicas: 2
+  autoscaled: false  # leave the number to an autoscaler of yours
+  secret: ""  # default: clients.secret
+  plainHTTP: false  # offer HTTP beside HTTPS, and gRPC without TLS
+  service: {type: ClusterIP, annotations: {}, clusterIP: ""}
+  resources:  # to remove a default, set requests or limits to null
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 512Mi}
+
+dnsReplicas:  # behind the Service rostra-dns-replica, which answers without a token
+  enabled: false
+  replicas: 2
+  autoscaled: false
+  secret: ""
+  service: {type: ClusterIP, annotations: {}, clusterIP: ""}
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 512Mi}
 
 backups:
   to: ""  # s3://BUCKET/PREFIX, or a folder of servers.extraVolumeMounts. By default, with security: init, each server's own volume

@@ -28,6 +28,16 @@ app.kubernetes.io/component: {{ . }}
 {{ ternary "gossip consensus catalog local dns gateway" "agent" .Values.servers.roles }}
 {{- end }}
 
+{{/* The list of the roles that also run as replicas. */}}
+{{- define "rostra.replicaRoles" -}}
+{{- if (.Values.dnsReplicas).enabled }}
+- dns
+{{- end }}
+{{- if (.Values.gatewayReplicas).enabled }}
+- gateway
+{{- end }}
+{{- end }}
+
 {{- define "rostra.image" -}}
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -44,10 +54,14 @@ metrics: {{ add 9107 $shift }}
 {{- end }}
 
 {{/* The configuration that servers and clients share. */}}
-{{- define "rostra.sharedConfig" -}}
+{{- define "rostra.nodeConfig" -}}
 data_dir: /var/lib/rostra
 retry_join: ["rostra-server.{{ .Release.Namespace }}.svc:{{ (include "rostra.serverPorts" . | fromYaml).serf_lan }}"]
 retry_interval: 5s
+{{- end }}
+
+{{/* The configuration that replicas have too. */}}
+{{- define "rostra.sharedConfig" -}}
 {{- if eq .Values.security "own" }}
 acl: {enabled: true, default_policy: deny}
 tls:
@@ -154,12 +168,14 @@ securityContext:
   {{- end }}
 {{- end }}
 
-{{/* What all containers of an agent have. Takes the root, a component's values, and the name of the port for probes. */}}
+{{/* What all containers of an agent have. Takes the root, a component's values, the name of the port for probes, and "replica" for one. */}}
 {{- define "rostra.container" -}}
+{{- $isNode := ne (last .) "replica" -}}
 {{ include "rostra.image" (index . 0) }}
 # Ready: its roles serve, a leader is known, and a server has its vote. Alive: the event loop turns, with or without a leader.
+# A replica stays ready without a leader.
 readinessProbe:
-  httpGet: {path: "/health/ready?voter", port: {{ index . 2 }}}
+  httpGet: {path: "/health/ready{{ if $isNode }}?voter{{ end }}", port: {{ index . 2 }}}
   periodSeconds: 5
   timeoutSeconds: 3
 livenessProbe:
@@ -174,7 +190,9 @@ startupProbe:
   failureThreshold: 300
 {{ include "rostra.containerSecurity" (index . 1) }}
 volumeMounts:
+  {{- if $isNode }}
   - {name: data, mountPath: /var/lib/rostra}
+  {{- end }}
   - {name: config, mountPath: /etc/rostra.d, readOnly: true}
   - {name: {{ include "rostra.secretVolume" (index . 0) }}, mountPath: /run/secrets/rostra, readOnly: true}
   {{- if dig "etcd" "secret" "" (index . 1) }}

@@ -13,6 +13,17 @@
 {{- if and $clients.enabled (eq $clients.secret $servers.secret) (ne .Values.security "none") }}
 {{- fail "clients.secret: it must differ from servers.secret, which gives full control of the cluster" }}
 {{- end }}
+{{- range $key, $own := pick .Values "dnsReplicas" "gatewayReplicas" }}
+{{- if and $own.enabled (eq ($own.secret | default $clients.secret) $servers.secret) (ne $.Values.security "none") }}
+{{- fail (printf "%s.secret: it must differ from servers.secret, which gives full control of the cluster" $key) }}
+{{- end }}
+{{- end }}
+{{- if (.Values.dnsReplicas).plainHTTP }}
+{{- fail "dnsReplicas.plainHTTP: a replica of DNS has no HTTP API. Set gatewayReplicas.plainHTTP" }}
+{{- end }}
+{{- if and (.Values.gatewayReplicas).enabled (eq .Values.security "none") (not .Values.gatewayReplicas.plainHTTP) }}
+{{- fail "gatewayReplicas.plainHTTP: with security: none, a gateway has no other port. It gives every caller full control" }}
+{{- end }}
 {{- if and $clients.registerPods (not $clients.enabled) }}
 {{- fail "clients.registerPods: the client agents register the pods. Set clients.enabled=true" }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- define "rostra.clientConfig" -}}
+{{ include "rostra.nodeConfig" . }}
 leave_on_terminate: false  # a restart must not take the machine's services out of the catalog
 {{- if .Values.clients.registerPods }}
 kubernetes: {enabled: true}

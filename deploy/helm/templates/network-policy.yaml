@@ -23,6 +23,17 @@ spec:
         - {port: 8300, endPort: 8303, protocol: TCP}
         - {port: 8301, endPort: 8302, protocol: UDP}
         - {port: 8500, endPort: 8502, protocol: TCP}
+    {{- with include "rostra.replicaRoles" . | fromYamlArray }}
+    # Replicas: the server port and admission.
+    - from:
+        {{- range . }}
+        - podSelector:
+            matchLabels: {{- include "rostra.selector" (printf "%s-replica" .) | nindent 14 }}
+        {{- end }}
+      ports:
+        - {port: 8300, protocol: TCP}
+        - {port: 8303, protocol: TCP}
+    {{- end }}
     # All pods: DNS, metrics, and the API if it needs a token.
     - from:
         - namespaceSelector: {}

@@ -1,6 +1,7 @@
 {{- define "rostra.serverConfig" -}}
 {{- $servers := .Values.servers }}
 {{- $ports := omit (include "rostra.serverPorts" . | fromYaml) "metrics" -}}
+{{ include "rostra.nodeConfig" . }}
 server: true
 {{- if .Values.ipv6 }}
 bind_addr: "::"

@@ -17,6 +17,7 @@ from tests.interop.kubernetes.api_server import PROGRAMS
 CHART = Path(__file__).parents[3] / "deploy" / "helm"
 NAMESPACE = "chart"
 SERVERS = f"rostra-server.{NAMESPACE}.svc"
+REPLICAS = "--set=dnsReplicas.enabled=true,gatewayReplicas.enabled=true"
 
 Objects = dict[str, Any]
 """By ``KIND/NAME``."""
@@ -77,7 +78,7 @@ def started(objects: Objects, pod: Any, container: Any, secrets: Mapping[str, Ma
     def expanded(text: str) -> str:
         return re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], text)
 
-    for variable in container["env"]:
+    for variable in container.get("env", ()):
         match variable:
             case {"value": value}:
                 environment[variable["name"]] = expanded(value)

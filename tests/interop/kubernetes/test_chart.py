@@ -22,15 +22,14 @@ from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.common.kubernetes.stateful_set import is_scaled_away
 from rostra.version import VERSION
 from tests.interop.kubernetes.api_server import ADMIN, ApiServer
-from tests.interop.kubernetes.chart import CHART, NAMESPACE, SERVERS, Objects, helm, objects_in, pods_in, rendered, started
+from tests.interop.kubernetes.chart import CHART, NAMESPACE, REPLICAS, SERVERS, Objects, helm, objects_in, pods_in, rendered, started
 from tests.process.harness.program import this_rostra
 from tests.support.waiting import eventually
 
 MANIFESTS_COMMIT = "3bb9a2a"
 """Version 0.3.0, the last one with manifests."""
 OPEN = f"--values={CHART / 'from-manifests.yaml'}"
-FIRST_CHART_COMMIT = "a5ddf556"
-"""Version 0.4.0."""
+OLDER_CHARTS = {"0.4.0": "a5ddf556", "0.5.0": "944c7a21"}
 OF_PODS = {
     "podLabels": {"tier": "base", "app.kubernetes.io/name": "other"},
     "extraEnv": [{"name": "NO_PROXY", "value": "10.0.0.0/8"}],
@@ -63,6 +62,8 @@ EVERYTHING = {
         "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {}}],
     },
     "clients": {**OF_PODS, "registerPods": True, "createPodsToken": True, "dataPath": "/srv/rostra", "nodeSelector": {"agent": "yes"}},
+    "gatewayReplicas": {**OF_PODS, "enabled": True, "plainHTTP": True, "service": {"type": "LoadBalancer"}},
+    "dnsReplicas": {**OF_PODS, "enabled": True, "autoscaled": True, "service": {"clusterIP": "10.0.0.54"}},
     "backups": {"to": "s3://example/rostra", "secret": "s3"},
     "dns": {"clusterIP": "10.0.0.53", "type": "NodePort"},
     "networkPolicy": {"enabled": True, "agents": ["10.1.0.0/24", "fd00::/64"]},
@@ -75,9 +76,10 @@ VARIANTS = {
     "pods": ("--set=clients.registerPods=true",),
     "etcd": ("--set=servers.etcd.endpoints={etcd-0.etcd:2379},servers.etcd.secret=etcd,servers.roles=true",),
     "etcd with a user": ("--set=servers.etcd.endpoints={https://etcd-0.etcd},servers.etcd.secret=etcd,servers.etcd.user=rostra",),
-    "own files": ("--set=security=own,servers.etcd.endpoints={etcd-0.etcd:2379},servers.replicas=2",),
+    "own files": ("--set=security=own,servers.etcd.endpoints={etcd-0.etcd:2379},servers.replicas=2", REPLICAS),
     "restore": ("--set=servers.replicas=1,servers.roles=true,backups.restoreFrom=s3://example/rostra",),
-    "open": (OPEN,),
+    "replicas": (REPLICAS,),
+    "open": (OPEN, REPLICAS, "--set=gatewayReplicas.plainHTTP=true"),
     "everything": (f"--set-json={json.dumps(EVERYTHING)}",),
 }
 variants = pytest.mark.parametrize("variant", VARIANTS)
@@ -153,6 +155,10 @@ def test_the_api_server_takes_each_object_and_only_pods_in_the_machines_network_
         ("security=own,servers.certificateNames={a.example}", "servers.certificateNames: "),
         ("ingress.enabled=true", "ingress.hosts: "),
         ("security=none,service.type=NodePort", "servers.plainHTTP: "),
+        ("dnsReplicas.replicas=-1", "/dnsReplicas/replicas"),
+        ("dnsReplicas.plainHTTP=true", "dnsReplicas.plainHTTP: "),
+        ("dnsReplicas.enabled=true,dnsReplicas.secret=rostra-servers", "dnsReplicas.secret: "),
+        ("gatewayReplicas.enabled=true,security=none", "gatewayReplicas.plainHTTP: "),
         ("backups.secret=s3", "backups.secret: "),
         ("backups.to=/var/lib/rostra-backups", "backups.to: "),
     ],
@@ -207,7 +213,8 @@ def test_rostra_takes_each_command_line_and_opens_the_ports_that_the_pod_names(v
         assert loaded.values["server"] is (component == "server")
         ports = {port["name"]: port["containerPort"] for port in container["ports"]}
         probes = [container[probe]["httpGet"] for probe in ("readinessProbe", "livenessProbe", "startupProbe")]
-        assert [probe["path"] for probe in probes] == ["/health/ready?voter", "/health/live", "/health/live"]
+        ready = "/health/ready" if component.endswith("-replica") else "/health/ready?voter"
+        assert [probe["path"] for probe in probes] == [ready, "/health/live", "/health/live"]
         (metrics,) = {probe["port"] for probe in probes}
         assert loaded.values["metrics_addr"] in {f"{host}:{ports[metrics]}" for host in ("0.0.0.0", "10.1.0.7")}
         del ports[metrics]
@@ -336,17 +343,21 @@ def test_the_chart_takes_over_the_objects_of_the_manifests(api_server: ApiServer
     assert {each["name"] for each in pods_in(present())["server"]["containers"]} == set(ALL_ROLES)
 
 
-def test_an_upgrade_from_the_first_chart_keeps_its_values_and_takes_new_labels(api_server: ApiServer, tmp_path: Path) -> None:
+@pytest.mark.parametrize("commit", OLDER_CHARTS.values(), ids=list(OLDER_CHARTS))
+def test_an_upgrade_from_an_older_chart_keeps_its_values_and_takes_new_ones(api_server: ApiServer, tmp_path: Path, commit: str) -> None:
     """With ``--reuse-values``, the defaults are those of the old chart. The API server refuses a change of selectors or claims."""
-    old, namespace = tmp_path / "old.tgz", "chart-upgraded"
-    archive = ["git", "archive", "--prefix=rostra/", f"--output={old}", f"{FIRST_CHART_COMMIT}:deploy/helm"]
+    old, namespace = tmp_path / "old.tgz", f"chart-upgraded-{commit}"
+    archive = ["git", "archive", "--prefix=rostra/", f"--output={old}", f"{commit}:deploy/helm"]
     if subprocess.run(archive, cwd=CHART.parents[1], capture_output=True, check=False).returncode:
-        pytest.skip(f"the commit {FIRST_CHART_COMMIT} is not in this repository")
+        pytest.skip(f"the commit {commit} is not in this repository")
     at, labels = ("-n", namespace, "--kubeconfig", api_server.kubeconfig({"token": ADMIN})), "--set=commonLabels.team=platform"
     for words in (("install", "rostra", str(old), "--create-namespace"), ("upgrade", "rostra", str(CHART), "--reuse-values", labels)):
         done = helm(*words, *at)
         assert done.returncode == 0, done.stderr
     assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == rendered("-n", namespace, labels)
+    done = helm("upgrade", "rostra", str(CHART), "--reuse-values", REPLICAS, *at)
+    assert "get service rostra-dns-replica " in done.stdout, done.stderr
+    assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == rendered("-n", namespace, labels, REPLICAS)
 
 
 def test_the_chart_is_a_dependency_with_a_condition(tmp_path: Path) -> None:
@@ -369,7 +380,7 @@ def test_labels_variables_and_security_contexts_reach_the_pods() -> None:
     objects = objects_of("everything")
     common = {"team": "platform", "app.kubernetes.io/instance": "rostra", "app.kubernetes.io/version": VERSION}
     assert [name for name, item in objects.items() if not common.items() <= item["metadata"]["labels"].items()] == []
-    for name in ("StatefulSet/rostra-server", "DaemonSet/rostra-client"):
+    for name in ("StatefulSet/rostra-server", "DaemonSet/rostra-client", "Deployment/rostra-dns-replica"):
         pod = objects[name]["spec"]["template"]
         (container,) = pod["spec"]["containers"]
         assert (common | {"tier": "base", "app.kubernetes.io/name": "rostra"}).items() <= pod["metadata"]["labels"].items()
@@ -389,7 +400,7 @@ def test_the_api_is_published_under_its_names_and_without_dns(secrets: Secrets, 
     assert {rule["host"], SERVERS, f"rostra.{NAMESPACE}.svc.k8s.example"} <= set(values["certificate_names"])
 
 
-@pytest.mark.parametrize("variant", ["default", "roles"])
+@pytest.mark.parametrize("variant", ["default", "roles", "replicas"])
 def test_the_service_monitor_leads_to_every_container(variant: str) -> None:
     objects = rendered(*VARIANTS[variant], "--set=serviceMonitor.enabled=true,serviceMonitor.labels.release=prometheus")
     monitor, service = objects["ServiceMonitor/rostra"], objects["Service/rostra-metrics"]
