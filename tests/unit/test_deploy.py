@@ -34,7 +34,8 @@ from rostra.version import VERSION
 DEPLOY = Path(__file__).parents[2] / "deploy"
 COMPOSE = sorted((DEPLOY / "docker").glob("compose*.yaml"))
 MACHINE = DEPLOY / "docker" / "compose-machine.yaml"
-CLUSTERS = [file for file in COMPOSE if file != MACHINE]
+REPLICAS = DEPLOY / "docker" / "compose-replicas.yaml"
+CLUSTERS = [file for file in COMPOSE if file not in (MACHINE, REPLICAS)]
 EXPOSURE_MAX = 2.0
 """Of ``systemd-analyze security``, from 0 (confined) to 10 (unsafe)."""
 OPEN_DOOR = re.compile("neither encrypted nor authenticated|this is the only server")
@@ -170,6 +171,18 @@ def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file
         assert [each for each in warnings if not re.search(r"0\.0\.0\.0:\d+ (answers without|is not encrypted)|only server", each)] == [], (
             name
         )
+
+
+@pytest.mark.parametrize("role", ["gateway", "dns"])
+def test_replicas_in_compose_share_no_name_port_or_folder_and_rostra_takes_their_command_line(role: str, tmp_path: Path) -> None:
+    service = documents(REPLICAS)[0]["services"][role]
+    assert service.keys().isdisjoint({"hostname", "container_name"})
+    assert all(port.startswith("127.0.0.1::") for port in service["ports"])
+    assert service["volumes"] == ["client-secrets:/secrets/clients:ro"]
+    init.run(["-servers=server-1,server-2,server-3", str(tmp_path / "clients")])
+    command, *words = (word.replace("/secrets", str(tmp_path)) for word in service["command"])
+    settings = load(words, {}, role=command).settings
+    assert (command, settings.roles.is_replica, settings.acl.enabled) == (role, True, True)
 
 
 def test_the_agent_of_a_machine_has_its_network_and_takes_its_variables(tmp_path: Path) -> None:
