@@ -36,6 +36,20 @@ def test_a_page_survives_a_restart_of_its_agent(tabs, own):
         expect(visitor.page.get_by_text("Not connected since")).to_be_hidden()
 
 
+def test_after_a_load_balancers_502_a_read_is_repeated_and_a_write_is_called_unanswered(visitor, agent):
+    visitor.page.route("**/v1/kv/balanced*", lambda route: route.fulfill(status=502, body="<h1>Bad Gateway</h1>"), times=1)
+    agent.api.put("/v1/kv/balanced", 1).raise_for_status()
+    visitor.allow("status of 502")
+    visitor.open("dc1/kv/balanced")
+    assert "Bad Gateway" not in visitor.page.content()
+    visitor.click("Edit")
+    visitor.page.get_by_role("textbox", name="Value").fill("2")
+    visitor.click("Review …")
+    visitor.page.route("**/v1/**", lambda route: route.fulfill(status=502) if route.request.method == "PUT" else route.fallback())
+    visitor.click("Write 1 line")
+    expect(visitor.page.get_by_role("dialog")).to_contain_text("The agent does not answer.")
+
+
 def test_ten_open_tabs_are_all_live(browser, agent):
     with browser.new_context(locale="en-GB") as context:
         tabs = [Visitor(context.new_page(), f"http://{agent.http_address}/ui/") for _ in range(TABS)]

@@ -3,6 +3,8 @@
 const settings = JSON.parse(document.getElementById("settings")?.textContent ?? "{}");
 const TOKEN = "rostra.token";
 const MOST_TRIES = 3;
+/** A load balancer sends these, with a page of its own, if the agent behind it did not answer. */
+const UNANSWERED = [502, 504];
 
 /** What the server says of itself: base, datacenter, node, version, read_only, acl, secure_cluster, domain, dashboards. @type {Record<string, any>} */
 export const agent = settings;
@@ -47,7 +49,9 @@ export async function request(path, options = {}, isRead = !options.method) {
 async function answerOf(address, options, most) {
   for (let tries = 1;; tries++) {
     try {
-      return await fetch(address, options);
+      const response = await fetch(address, options);
+      if (UNANSWERED.includes(response.status)) throw new Error(`status ${response.status}`);
+      return response;
     } catch (error) {
       if (options.signal?.aborted) throw error;
       if (tries === most) throw new Failure(0, String(error));
