@@ -81,6 +81,8 @@ class NodeProcess(_message.Message):
     ADVERTISE_ADDRESS_FIELD_NUMBER: _builtins.int
     ADVERTISE_WAN_ADDRESS_FIELD_NUMBER: _builtins.int
     DISK_FIELD_NUMBER: _builtins.int
+    KEEPS_SECRETS_FIELD_NUMBER: _builtins.int
+    SECRETS_EPOCH_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Its first role, with a number if several processes have it: "dns", "dns-2"."""
     state: _builtins.str
@@ -105,6 +107,10 @@ class NodeProcess(_message.Message):
     """The IP address at which other nodes reach its ports. Empty: that of its node."""
     advertise_wan_address: _builtins.str
     """The same for other datacenters. Empty: advertise_address."""
+    keeps_secrets: _builtins.bool
+    """Whether it fetches the secrets of the cluster itself, because it has another data folder than gossip."""
+    secrets_epoch: _builtins.int
+    """The epoch of the secrets that it has fetched and loaded; 0: unknown."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"gossip", "consensus", "catalog", "local", "dns", "gateway" or "observer"."""
@@ -135,10 +141,12 @@ class NodeProcess(_message.Message):
         advertise_address: _builtins.str = ...,
         advertise_wan_address: _builtins.str = ...,
         disk: Global___ProcessDisk | None = ...,
+        keeps_secrets: _builtins.bool = ...,
+        secrets_epoch: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "name", b"name", "pid", b"pid", "reason", b"reason", "roles", b"roles", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "name", b"name", "pid", b"pid", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -99,6 +99,7 @@ CLIENTS = {
     "monitor": "Show an agent's log as it is written",
     "move diff": "Compare two clusters or snapshots, of Consul or rostra",
     "node grant": "Set the policies with which a node registers its services",
+    "node key": "Print a private key for a secure server on several hosts",
     "node list": "List the nodes that a secure cluster has admitted",
     "node remove": "Remove a node from a secure cluster for good",
     "operator autopilot get-config": "Show the autopilot settings",

@@ -1,6 +1,7 @@
 """How a node gets its certificate, gossip key and token, and keeps the certificate valid (docs/design/admission.md).
 
 ``entry``    before the roles start: ``-init``, ``-init-from``, ``-invite``, and the first files of ``auto_encrypt``
+``one_folder`` lets the other processes of a data folder wait for these files
 ``keys``     writes and reads the keys and certificates of the node
 ``newcomer`` asks the servers for admission
 ``servers``  finds the admission ports of the hosts of ``-retry-join``
@@ -11,6 +12,7 @@
 ``office``   answers its requests
 ``renewal``  the loop of a running node; ``gossip_view`` has the servers for it, and ``outcomes`` logs and counts
 ``reporter`` reports to the servers, and stores the secrets that they send; ``report_times`` says when
+``siblings`` and ``catch_up`` are for the processes of a server on several hosts
 ``auto_encrypt`` takes the place of ``reporter`` on a node that is not admitted
 ``environment``  the clock and the way to a port, which tests replace
 ``proof``    signs a report with the key of the node

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import os
 import shlex
@@ -16,9 +15,10 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from rostra.agent.admission.environment import REAL, Environment
-from rostra.agent.admission.exchange import Admit
+from rostra.agent.admission.exchange import Admit, Answer
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.newcomer import Newcomer, any_server
+from rostra.agent.admission.one_folder import has_catalogs_folder, only_writer, wait_for_files
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.config.admission import PIPE_IS_FOR_BACKUP, is_pipe
@@ -28,6 +28,7 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.cluster_file import ClusterFile
 from rostra.common.admission.folder import Papers
 from rostra.common.admission.invitation import Invite, read_invitation
+from rostra.common.admission.node_key import token_of
 from rostra.common.durable import replace_file
 from rostra.common.listening import UNIX
 from rostra.common.model.access_rules import is_identity
@@ -41,28 +42,31 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rostra.agent")
 
-LOOK_S: Final = 0.1
 GOSSIP_KEY_BYTES: Final = 32
 
 
 async def enter(loaded: Loaded, open_log: OpenLog | None = None, environment: Environment = REAL) -> None:
     """Returns when the data folder has all that the roles need. The caller must then load the settings again. Raises ``RostraError``.
     ``open_log`` is for a server whose log is not in its data folder."""
+    with only_writer(loaded.settings):
+        await _enter(loaded, open_log, environment)
+
+
+async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environment) -> None:
     settings, keys = loaded.settings, NodeKeys(loaded.settings, environment.date)
     admission, folder = settings.admission, keys.folder
     last = folder.papers if admission.is_on else folder.client_authorities if admission.issues else folder.certificate
-    if "gossip" not in settings.roles.run:
-        if settings.tls.internal_rpc.renews_itself:  # else the process has a certificate, and reads the other files when they come
-            await _wait_for(last)
+    if not settings.writes_admission_files:
+        await wait_for_files(settings, last)
     elif not last.exists():
         _refuse_used_folder(settings)
-        held = DataFolder(folder.data, ["gossip"])
+        held = DataFolder(folder.data, settings.roles.run if admission.is_apart else ["gossip"])
         try:
             if not last.exists():  # another process may have had the lock
                 await _first_start(loaded, keys, held, open_log, environment)
         finally:
             held.release()
-    elif admission.is_on:
+    elif admission.is_on and not admission.is_apart:
         for pool in ("lan", "wan") if settings.server.enabled else ("lan",):
             keys.gossip_keys(pool)  # without them, gossip would run unencrypted
         if open_log is not None and (papers := folder.read_papers()) is not None:
@@ -74,13 +78,6 @@ def new_heritage(domain: str) -> Heritage:
     """The secrets of a new cluster."""
     authority = new_authority()
     return Heritage(authority.certificate.decode(), authority.key.decode(), (os.urandom(GOSSIP_KEY_BYTES),), domain)
-
-
-async def _wait_for(file: Path) -> None:
-    if not file.exists():  # noqa: ASYNC240 (nothing else runs yet)
-        log.info("waiting for the process with gossip, which admits the node", extra={"folder": file.parent})
-    while not file.exists():  # noqa: ASYNC110, ASYNC240
-        await asyncio.sleep(LOOK_S)
 
 
 def _refuse_used_folder(settings: Settings) -> None:
@@ -102,8 +99,7 @@ async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataFolder, open_lo
     elif not is_identity(settings.identity.node_name):
         raise RostraError("the name of an admitted node may have only letters, digits, and inner . - _: choose another with -node")
     elif settings.admission.init:
-        await _refuse_second_cluster(settings, environment)
-        await _begin_cluster(loaded, keys, open_log)
+        await _begin_alone(loaded, keys, open_log, environment)
     elif open_log is not None:
         await _enter_by_log(settings, keys, data, open_log, environment)
     elif (file := settings.admission.cluster_file) is not None:
@@ -176,35 +172,56 @@ def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secr
         domain=file.heritage.domain,
         is_server=True,
         fingerprint=file.heritage.fingerprints[0],
-        token=_chosen_secret(keys.folder.token, settings.identity.node_name),
+        token=_chosen_secret(settings, keys.folder.token),
         epoch=secrets.epoch,
         authorities=secrets.fingerprints,
         first_tokens=file.tokens,
         cluster_id=cluster_id,
+        shares_key=bool(settings.admission.node_key),
     )
     keys.folder.write_papers(papers)
     keys.folder.token.unlink()
 
 
-async def _begin_cluster(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None) -> None:
+async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None, environment: Environment) -> None:
+    """``-init``, or a backup. A process with a key file may only have lost its folder since then, and returns to its server."""
     settings = loaded.settings
-    if settings.admission.init_from:
-        from rostra.agent.admission.from_backup import secrets_in_backup
-
-        try:
-            heritage, datacenter = secrets_in_backup(loaded)
-        except RostraError as error:
-            if not is_pipe(settings.admission.init_from):
-                raise
-            raise RostraError(f"{error} ({PIPE_IS_FOR_BACKUP})") from None
+    if settings.admission.node_key:
+        heritage, datacenter = _secrets_to_begin_with(loaded)
+        invite = Invite((), heritage.fingerprints[0], "", True, 0, datacenter, heritage.domain)
+        if answer := await Newcomer(settings, invite, environment).recognised(heritage.epoch):
+            _keep_admission(settings, keys, invite, answer)
+            return
+        await _refuse_second_cluster(settings, environment)
     else:
-        heritage, datacenter = new_heritage(settings.dns.domain), settings.identity.datacenter
+        await _refuse_second_cluster(settings, environment)
+        heritage, datacenter = _secrets_to_begin_with(loaded)
+    await _begin_cluster(settings, keys, heritage, datacenter, open_log)
+
+
+def _secrets_to_begin_with(loaded: Loaded) -> tuple[Heritage, str]:
+    """Also returns the datacenter."""
+    settings = loaded.settings
+    if not settings.admission.init_from:
+        return new_heritage(settings.dns.domain), settings.identity.datacenter
+    from rostra.agent.admission.from_backup import secrets_in_backup
+
+    try:
+        return secrets_in_backup(loaded)
+    except RostraError as error:
+        if not is_pipe(settings.admission.init_from):
+            raise
+        raise RostraError(f"{error} ({PIPE_IS_FOR_BACKUP})") from None
+
+
+async def _begin_cluster(settings: Settings, keys: NodeKeys, heritage: Heritage, datacenter: str, open_log: OpenLog | None) -> None:
     if open_log is not None:
         async with open_log(datacenter) as reader:
             await reader.begin_with(heritage)
     _inherit(keys, heritage, datacenter)
-    admin = settings.acl.tokens.initial_management or str(uuid.uuid4())
-    replace_file(keys.folder.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())
+    if has_catalogs_folder(settings):
+        admin = settings.acl.tokens.initial_management or str(uuid.uuid4())
+        replace_file(keys.folder.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())
     papers = Papers(
         node=settings.identity.node_name,
         datacenter=datacenter,
@@ -212,10 +229,12 @@ async def _begin_cluster(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | Non
         is_server=True,
         is_first=True,
         fingerprint=fingerprint(heritage.authority.encode()),
-        token=str(uuid.uuid4()),
+        token=_new_secret(settings),
+        shares_key=bool(settings.admission.node_key),
     )
     keys.folder.write_papers(papers)
-    log.info("began a cluster: load the management token, then run rostra invite", extra={"file": keys.folder.admin_env})
+    file = keys.folder.admin_env if has_catalogs_folder(settings) else "admin.env in the data folder of the catalog"
+    log.info("began a cluster: load the management token, then run rostra invite", extra={"file": file})
 
 
 def _inherit(keys: NodeKeys, heritage: Heritage, datacenter: str) -> None:
@@ -225,6 +244,8 @@ def _inherit(keys: NodeKeys, heritage: Heritage, datacenter: str) -> None:
 
 def _address_line(settings: Settings) -> str:
     """Tells the commands where this agent answers."""
+    if settings.admission.is_apart and "gateway" not in settings.roles.run:
+        return ""
     for scheme, port, hosts in (
         ("http", settings.ports.http, settings.addresses.http),
         ("https", settings.ports.https, settings.addresses.https),
@@ -241,32 +262,45 @@ def _address_line(settings: Settings) -> str:
 async def _join(settings: Settings, keys: NodeKeys, invite: Invite, environment: Environment) -> None:
     folder, public_key = keys.folder, keys.public_key()
     node = settings.identity.node_name
-    request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _chosen_secret(folder.token, node))
+    request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _chosen_secret(settings, folder.token))
     answer = await Newcomer(settings, invite, environment).admitted(request)
+    _keep_admission(settings, keys, invite, answer)
+
+
+def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, answer: Answer) -> None:
+    folder = keys.folder
     if answer.heritage is not None:
         _inherit(keys, answer.heritage, invite.datacenter)
     else:
         keys.keep_certificate(answer.certificate, answer.authority)
         keys.keep_gossip_keys(answer.gossip_keys, is_server=False)
     papers = Papers(
-        node=request.node,
+        node=settings.identity.node_name,
         datacenter=invite.datacenter,
         domain=invite.domain,
         is_server=answer.heritage is not None,
         fingerprint=invite.fingerprint,
-        token=request.token,
+        token=_chosen_secret(settings, folder.token),
         servers=answer.servers,
         epoch=answer.epoch,
+        issuers=answer.issuers,
+        shares_key=bool(settings.admission.node_key),
     )
     folder.write_papers(papers)
     folder.token.unlink()
     log.info("admitted to the cluster", extra={"as": "server" if papers.is_server else "client"})
 
 
-def _chosen_secret(file: Path, node: str) -> str:
+def _new_secret(settings: Settings) -> str:
+    key = settings.admission.node_key
+    return token_of(key, settings.identity.node_name) if key else str(uuid.uuid4())
+
+
+def _chosen_secret(settings: Settings, file: Path) -> str:
     """The secret for the token of this name. It is on disk before it is sent, so that a server recognises the node after a crash."""
+    node = settings.identity.node_name
     name, _, secret = (file.read_text(errors="replace") if file.exists() else "").partition(" ")
     if name != node:
-        secret = str(uuid.uuid4())
+        secret = _new_secret(settings)
         replace_file(file, f"{node} {secret}".encode())
     return secret

@@ -52,6 +52,8 @@ class Renew(_Secret, frozen=True, tag="renew"):
     epoch: Annotated[int, msgspec.Meta(ge=0, le=2**62)] | None = None
     advertised: Annotated[str, msgspec.Meta(max_length=64)] = ""
     signature: bytes = b""
+    quiet: bool = False
+    """Only fetches: the server notes nothing, so the report confirms no epoch."""
 
 
 Request: TypeAlias = ShowAuthority | Admit | Renew
@@ -70,6 +72,8 @@ class Answer(_Secret, frozen=True, omit_defaults=True):
     gossip_keys: tuple[bytes, ...] = ()
     heritage: Heritage | None = None
     servers: tuple[str, ...] = ()
+    issuers: tuple[str, ...] = ()
+    """The admission ports of these servers."""
     epoch: int = 0
     authorities: tuple[bytes, ...] = ()
     is_new: bool = False

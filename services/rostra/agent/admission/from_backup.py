@@ -9,10 +9,11 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
+from rostra.agent.admission.one_folder import has_catalogs_folder
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.tls.authority import fingerprint
 from rostra.common.admission.folder import AdmissionFolder
@@ -28,20 +29,22 @@ PROGRESS_EVERY_S: Final = 5.0
 
 
 def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str]:
-    """Copies and verifies the whole backup. Returns its secrets and its datacenter."""
+    """Verifies the whole backup, and copies it if the catalog uses this folder. Returns its secrets and its datacenter."""
     from rostra.common.backup.sources import open_backup  # only this start pays for it
 
     admission = loaded.settings.admission
     copy = _copy_of(loaded.settings)
+    keeps_copy = has_catalogs_folder(loaded.settings)
     draft = copy.with_suffix(".new")
     make_folder(copy.parent)
     try:
         with open_backup(admission.init_from, admission.backup_key_file) as (name, parts):
             log.info("reading the backup", extra={"file": name})
-            meta = _store(parts, draft)
+            meta = _store(parts, draft) if keeps_copy else _verify(parts, lambda data: None)
         heritage = _checked(meta, loaded)
-        with changing_folder(copy.parent):
-            draft.replace(copy)
+        if keeps_copy:
+            with changing_folder(copy.parent):
+                draft.replace(copy)
     except (RostraError, OSError) as error:
         raise RostraError(f"-init-from {admission.init_from}: {error}") from None
     finally:
@@ -69,19 +72,26 @@ def _copy_of(settings: Settings) -> Path:
 
 
 def _store(parts: Iterator[bytes], path: Path) -> Meta:
-    reader, due = ArchiveReader(), time.monotonic() + PROGRESS_EVERY_S
     with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
-        for data in parts:
-            if not file.tell() and without_spacing(data[:HEAD_BYTES]).startswith(b"{"):
-                raise RostraError("this is JSON, and no backup. cluster.json must be a regular file: every start reads it")
-            for _ in reader.feed(data):
-                pass
-            file.write(data)
-            if time.monotonic() >= due:
-                log.info("still reading the backup", extra={"bytes": file.tell()})
-                due = time.monotonic() + PROGRESS_EVERY_S
+        meta = _verify(parts, file.write)
         file.flush()
         os.fsync(file.fileno())
+    return meta
+
+
+def _verify(parts: Iterator[bytes], write: Callable[[bytes], object]) -> Meta:
+    reader, due = ArchiveReader(), time.monotonic() + PROGRESS_EVERY_S
+    size = 0
+    for data in parts:
+        if not size and without_spacing(data[:HEAD_BYTES]).startswith(b"{"):
+            raise RostraError("this is JSON, and no backup. cluster.json must be a regular file: every start reads it")
+        for _ in reader.feed(data):
+            pass
+        write(data)
+        size += len(data)
+        if time.monotonic() >= due:
+            log.info("still reading the backup", extra={"bytes": size})
+            due = time.monotonic() + PROGRESS_EVERY_S
     return reader.finish()[0]
 
 

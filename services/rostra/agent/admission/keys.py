@@ -98,7 +98,7 @@ class NodeKeys:
         """In PEM. The first call makes the private key."""
         if not self.folder.key.exists():
             make_folder(self.folder.path)
-            replace_file(self.folder.key, make_key())
+            replace_file(self.folder.key, self._settings.admission.node_key or make_key())
         try:
             return public_part(self.folder.key.read_bytes())
         except (ValueError, TypeError):
@@ -163,13 +163,16 @@ class NodeKeys:
         return keys
 
     def keep_gossip_keys(self, keys: Sequence[bytes], *, is_server: bool) -> None:
+        if self._settings.admission.is_apart:
+            return
         for pool in ("lan", "wan") if is_server else ("lan",):
             PoolStorage(self.folder.data / "gossip", pool).save_keys(keys)
 
     def heritage(self) -> Heritage:
         """Raises ``RostraError`` instead of ``OSError``: a backup without it could not bring the clients back."""
         try:
-            return replace(self._stored(), gossip_keys=self.gossip_keys())
+            stored = self._stored()
+            return stored if self._settings.admission.is_apart else replace(stored, gossip_keys=self.gossip_keys())
         except OSError as error:
             raise RostraError(f"{error.filename}: {error.strerror}") from None
 

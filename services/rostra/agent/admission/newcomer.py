@@ -5,18 +5,22 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime
-from ssl import PEM_FOOTER
+from functools import partial
+from ssl import PEM_FOOTER, SSLContext
 from typing import Final
 
 from rostra.agent.admission.environment import REAL, Environment
-from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority
+from rostra.agent.admission.exchange import Admit, Answer, Renew, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys
-from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer
+from rostra.agent.admission.proof import signed
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
 from rostra.agent.config import Settings
-from rostra.agent.tls.authority import fingerprint, first_certificate
+from rostra.agent.tls.authority import fingerprint, first_certificate, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.invitation import Invite
+from rostra.common.admission.node_key import token_of
 from rostra.common.client_tls import client_context
 from rostra.common.part import Part
 from rostra.errors import PermissionDenied, RostraError, Unavailable
@@ -53,7 +57,7 @@ class Newcomer:
 
     async def ask_once(self, request: Admit) -> Answer | None:
         """Like ``admitted``, but returns None if no server can decide now."""
-        addresses = await admission_addresses(self._settings, self._invite.addresses)
+        addresses = await self._addresses()
         try:
             return await first_answer(addresses, lambda address: self._ask(address, request))
         except PermissionDenied as error:
@@ -82,14 +86,44 @@ class Newcomer:
                 return True
             return False
 
-        is_found = any(await asyncio.gather(*map(has_begun, await admission_addresses(self._settings, self._invite.addresses))))
+        is_found = any(await asyncio.gather(*map(has_begun, await self._addresses())))
         if others and not is_found:
             raise OtherAuthority(f"{self._flag}: {others[0]}")
         return is_found
 
+    async def recognised(self, epoch: int) -> Answer | None:
+        """The secrets of a cluster that has a server with the key of ``-node-key-file``; None if none answers so. ``epoch`` is that of
+        the secrets at hand."""
+        for address in await self._addresses():
+            with suppress(Unavailable):
+                if answer := await self._report(address, client_context(authorities=await self._authority_at(address)), epoch):
+                    return answer
+        return None
+
+    async def _addresses(self) -> list[str]:
+        known = (*self._invite.addresses, *self._settings.admission.known_ports)
+        return list(dict.fromkeys([*await admission_addresses(self._settings, known), *await own_ports(self._settings)]))
+
+    async def _report(self, address: str, context: SSLContext, epoch: int = 0) -> Answer | None:
+        """A process with the key of a server needs no invitation. None: the cluster has no such server."""
+        key, node = self._settings.admission.node_key, self._settings.identity.node_name
+        if not key:
+            return None
+        report = Renew(node, public_part(key).decode(), token_of(key, node), epoch=epoch, quiet=True)
+        try:
+            answer = await self._environment.ask(address, context, self._name, partial(signed, report, key))
+        except PermissionDenied:
+            return None
+        return answer if answer.heritage is not None else None
+
     async def _ask(self, address: str, request: Admit) -> Answer:
         context = client_context(authorities=await self._authority_at(address))
-        return await self._environment.ask(address, context, self._name, request)
+        try:
+            return await self._report(address, context) or await self._environment.ask(address, context, self._name, request)
+        except PermissionDenied:
+            if answer := await self._report(address, context):  # another process of this server has just used the invitation up
+                return answer
+            raise
 
     async def _authority_at(self, address: str) -> str:
         """The certificate that has the fingerprint of the invitation. The server is not verified yet, so its answer can only make this
@@ -154,7 +188,7 @@ class LateAdmission(Part):
 
 
 async def any_server(settings: Settings, environment: Environment) -> str:
-    """The admission port of a server of any cluster at ``-retry-join``; empty if none answers."""
+    """The admission port of another server of any cluster at ``-retry-join``; empty if none answers."""
 
     async def answering(address: str) -> str:
         try:
@@ -163,4 +197,6 @@ async def any_server(settings: Settings, environment: Environment) -> str:
             return ""
         return address
 
-    return next(filter(None, await asyncio.gather(*map(answering, await admission_addresses(settings)))), "")
+    own = await own_ports(settings)
+    others = [each for each in await admission_addresses(settings) if each not in own]
+    return next(filter(None, await asyncio.gather(*map(answering, others))), "")

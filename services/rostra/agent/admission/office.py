@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -16,7 +17,7 @@ from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.model.access import Membership
 from rostra.common.model.addresses import host_port
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import Heritage, issuer_of
 from rostra.common.rpc.caller import CLIENT
 from rostra.common.rpc.failed_logins import FailureLimit
 from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError
@@ -88,7 +89,7 @@ class Office:
         kind = "server" if terms.for_servers else "replica" if request.is_edge else "client"
         log.info("admitted a node", extra={"node": request.node, "as": kind, "from": host})
         if terms.for_servers:
-            answer = Answer(heritage=reports.secrets(), servers=self._servers())
+            answer = self._with_servers(Answer(heritage=reports.secrets()))
         else:
             answer = self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host), is_edge=request.is_edge)
         in_log = self._catalog.secrets.present if self._catalog.secrets else None
@@ -99,9 +100,16 @@ class Office:
             return await self._auto_encrypt(request)
         key = key_digest(read_public_key(request.key.encode()))
         report = Membership(key=key, address=host, epoch=request.epoch or 0, fetches_keys=request.epoch is not None)
-        known, secrets = await reports.take(request.node, request.token, report, is_signed=is_signed(request, self._keys.public_key()))
+        own_key = self._keys.public_key()
+        has_key = is_signed(request, own_key)
+        if request.quiet and has_key and request.key.encode() == own_key:
+            # A process of this server. The log may be out of reach until that process has the secrets of these files.
+            stored = await asyncio.to_thread(self._keys.heritage)
+            if stored.epoch > report.epoch:
+                return replace(self._with_servers(Answer(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
+        known, secrets = await reports.take(request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet)
         if secrets is not None and known.is_server:
-            answer = Answer(heritage=secrets, servers=self._servers())
+            answer = self._with_servers(Answer(heritage=secrets))
         else:
             address = reports.own_address(request.node, request.advertised, host)
             answer = self._for_client(secrets or reports.secrets(), request, address, is_edge=known.is_edge)
@@ -114,15 +122,17 @@ class Office:
         chain = certify_member(secrets, "client", self._names, request.node, request.key.encode(), address, keys.lifetime, keys.date())
         trusted = "".join(secrets.trusted)
         gossip_keys = () if is_edge else secrets.gossip_keys
-        return Answer(authority=trusted, certificate=chain.decode(), gossip_keys=gossip_keys, servers=self._servers())
+        return self._with_servers(Answer(authority=trusted, certificate=chain.decode(), gossip_keys=gossip_keys))
 
-    def _servers(self) -> tuple[str, ...]:
-        """A certificate is renewed also while gossip does not answer."""
+    def _with_servers(self, answer: Answer) -> Answer:
+        """Adds the addresses of the servers. A certificate is renewed also while gossip does not answer."""
         assert self._catalog.admissions is not None
         try:
-            return tuple(host_port(server.address, server.port) for server in self._catalog.admissions.servers())
+            servers = self._catalog.admissions.servers()
         except NotReady:
-            return ()
+            return answer
+        issuers = tuple(issuer.address for server in servers if (issuer := issuer_of(server)))
+        return replace(answer, servers=tuple(host_port(server.address, server.port) for server in servers), issuers=issuers)
 
     def _authorities(self) -> str:
         """From the files, because the certificate of this port follows them."""

@@ -1,4 +1,4 @@
-"""Keeps the certificate of a running node valid. The process with gossip writes the files, and every process follows them."""
+"""Keeps the certificate of a running node valid. One process of a data folder writes the files, and all there follow them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ from rostra.agent.admission.auto_encrypt import AutoEncrypt
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import LOOK_S
+from rostra.agent.admission.one_folder import only_writer
 from rostra.agent.admission.reporter import REFUSED, Reporter
+from rostra.agent.admission.siblings import Siblings
 from rostra.agent.config import Settings
 from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.agent.housekeeping import ROUND_S, next_round
@@ -32,8 +34,8 @@ log = logging.getLogger("rostra.agent")
 
 
 class Renewal(Part):
-    """A part of a process, with the one loop that gives ``Reporter`` or ``AutoEncrypt`` its steps. ``gossip`` is None unless that role
-    runs here. ``token`` returns the secret of the agent's token. ``open_log`` is for the ``Reporter``."""
+    """A part of a process, with the one loop that gives ``Reporter`` or ``AutoEncrypt`` its steps. ``gossip`` is None unless this process
+    writes the files. ``token`` returns the secret of the agent's token. ``open_log`` is for the ``Reporter``."""
 
     name = "renewal"
 
@@ -46,11 +48,13 @@ class Renewal(Part):
         token: Callable[[], str],
         open_log: OpenLog | None = None,
         environment: Environment = REAL,
+        siblings: Siblings | None = None,
     ) -> None:
         assert certificates.internal_rpc is not None
         self._certificates = certificates
         self._own = certificates.internal_rpc
         self._gossip = gossip
+        self._settings = settings
         self._date = environment.date
         self._folder = AdmissionFolder(settings.server.data_dir)
         self._stamps: Stamps = {}
@@ -58,9 +62,13 @@ class Renewal(Part):
         self._writer: Reporter | AutoEncrypt | None = None
         """Writes the files. None: another process does."""
         if gossip is not None and settings.admission.is_on:
-            self._writer = Reporter(settings, identity, self._own, gossip, self._view, self._follow_files, open_log, environment)
+            self._writer = Reporter(settings, identity, self._own, gossip, self._view, self._follow_files, open_log, environment, siblings)
         elif gossip is not None:
             self._writer = AutoEncrypt(settings, identity, self._own, token, self._view, self._follow_files, environment)
+
+    def epoch(self) -> int:
+        """That of the secrets which this process has fetched itself."""
+        return self._writer.epoch if isinstance(self._writer, Reporter) else 0
 
     async def start(self) -> None:
         """An admitted server renews before its ports open."""
@@ -68,6 +76,10 @@ class Renewal(Part):
             await self._writer.keep_files()
 
     async def run(self) -> None:
+        with only_writer(self._settings):
+            await self._keep_renewing()
+
+    async def _keep_renewing(self) -> None:
         try:
             async with asyncio.TaskGroup() as tasks:
                 if self._gossip is not None:

@@ -19,7 +19,8 @@ from rostra.agent.admission.keys import LOOK_S, NodeKeys
 from rostra.agent.admission.outcomes import NOT_RENEWED, PATIENCE_S, RENEWALS, Failures, note_renewal
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.report_times import ReportTimes
-from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
+from rostra.agent.admission.siblings import Siblings
 from rostra.agent.config import Settings
 from rostra.agent.tls.authority import has_same_terms
 from rostra.agent.tls.certificates import Certificates
@@ -27,7 +28,7 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.folder import Papers
 from rostra.common.client_tls import client_context
 from rostra.common.model.addresses import host_port
-from rostra.common.model.admission import Heritage, epoch_of
+from rostra.common.model.admission import Heritage, epoch_of, issuer_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import GossipClient
@@ -61,6 +62,7 @@ class Reporter:
         load: Callable[[], None],
         open_log: OpenLog | None = None,
         environment: Environment = REAL,
+        siblings: Siblings | None = None,
     ) -> None:
         self._settings = settings
         self._identity = identity
@@ -71,6 +73,11 @@ class Reporter:
         self._open_log = open_log
         """None after the first answer: a server that is removed while it runs must not return by itself."""
         self._environment = environment
+        self._siblings = siblings or Siblings()
+        self._is_apart = settings.admission.is_apart
+        self._address = (settings.addresses.advertise if self._is_apart else "") or identity.address
+        self._is_unconfirmed = False
+        """The last report was quiet, because another process of this node lacked the epoch."""
         self._keys = NodeKeys(settings, environment.date)
         self._names = CertificateNames.of(identity.datacenter, settings.dns.domain)
         self._times = ReportTimes(random.Random())
@@ -82,12 +89,19 @@ class Reporter:
         """This server has compared its certificate with its secrets and its address."""
         self._noted_servers: dict[str, MemberStatus] = {}
         """The other servers, by gossip address, when they were last written to ``node.json``."""
+        self._noted_issuers: dict[str, str] = {}
+        """Their admission ports."""
         self._refused_since: float | None = None
         """The time of the first refusal since the last answer."""
         self._unknown_authority = settings.admission.unknown_authority
         """The CA of the invitation or of ``cluster.json``, until a report has shown whether it is of this cluster."""
         self._report_failures = Failures("this node cannot fetch its certificate and the secrets of the cluster")
         self._file_failures = Failures(NOT_RENEWED)
+
+    @property
+    def epoch(self) -> int:
+        """That of the secrets which this process has stored and loaded."""
+        return self._epoch
 
     async def step(self) -> bool:
         """Does what is due. Returns whether a report is wanted, now or soon."""
@@ -96,9 +110,10 @@ class Reporter:
         times.members = 0 if self._identity.server else len(view.members)
         times.see_living({each.name for each in view.living}, _now())
         times.see_servers(len(view.living), view.failed)
+        times.is_owed |= self._is_unconfirmed and not self._siblings.are_behind(self._epoch)
         if times.is_due(_now(), has_need=self._has_need(), has_news=self._has_news()):
             await self.report()
-        return self._has_need() or self._has_news() or times.is_owed
+        return self._has_need() or self._has_news() or times.is_owed or self._is_unconfirmed
 
     async def keep_files(self) -> None:
         """Does what needs no other server: a server signs its own certificate, and every node notes where the servers are."""
@@ -118,6 +133,8 @@ class Reporter:
             pass
 
     def _has_need(self) -> bool:
+        if self._is_apart and self._siblings.lack_gossip:
+            return True
         if self._identity.server:  # it may be the only one
             return not self._sees_others() and self._view.failed > 0
         return not self._sees_others() or self._is_certificate_due()
@@ -131,7 +148,7 @@ class Reporter:
     async def _certify_itself(self) -> None:
         is_due = self._is_certificate_due()
         if is_due or not self._has_checked:
-            is_new = await asyncio.to_thread(self._keys.certify_server, self._names, self._identity.address, is_due=is_due)
+            is_new = await asyncio.to_thread(self._keys.certify_server, self._names, self._address, is_due=is_due)
             self._has_checked = self._times.is_owed = True
             self._load()
             if is_new:
@@ -141,14 +158,17 @@ class Reporter:
         """Notes where the other servers are, for the next start. If gossip shows none, it may not have found them yet."""
         servers = self._view.servers.values()
         others = {host_port(each.address, each.port): each.status for each in servers if each.name != self._identity.name}
-        if others == self._noted_servers:
+        ports = {host_port(each.address, each.port): issuer.address for each in servers if (issuer := issuer_of(each))}
+        if others == self._noted_servers and ports == self._noted_issuers:
             return
         papers = self._papers()
         present = sorted((each for each in others if others[each] is not MemberStatus.LEFT), key=lambda each: (others[each].value, each))
         kept = present[:MAX_SERVERS] or [each for each in papers.servers if each not in others]
-        if set(kept) != set(papers.servers):
-            await asyncio.to_thread(self._keys.folder.write_papers, replace(papers, servers=tuple(kept)))
+        issuers = tuple(ports[each] for each in kept if each in ports) or (papers.issuers if kept else ())
+        if set(kept) != set(papers.servers) or set(issuers) != set(papers.issuers):
+            await asyncio.to_thread(self._keys.folder.write_papers, replace(papers, servers=tuple(kept), issuers=issuers))
         self._noted_servers = others
+        self._noted_issuers = ports
 
     async def _keeping_files(self, work: Coroutine[Any, Any, Result]) -> Result:
         """Awaits ``work``, which writes no file. It can wait for other machines longer than a server's certificate is valid."""
@@ -164,6 +184,7 @@ class Reporter:
     async def _attempt(self) -> bool:
         """Returns whether there is a new epoch to confirm."""
         before = self._epoch
+        self._is_unconfirmed = not self._is_apart and self._siblings.are_behind(before)
         try:
             answer, chain = await self._keeping_files(self._ask_any()), self._own.material.chain
             await self._store(answer)
@@ -237,7 +258,10 @@ class Reporter:
 
     async def _ask_any(self) -> Answer:
         identity, papers = self._identity, self._papers()
-        request = Renew(identity.name, self._keys.public_key().decode(), papers.token, epoch=self._epoch, advertised=identity.address)
+        quiet = self._is_apart or self._is_unconfirmed
+        request = Renew(
+            identity.name, self._keys.public_key().decode(), papers.token, epoch=self._epoch, advertised=identity.address, quiet=quiet
+        )
         for_server = partial(signed, request, self._keys.folder.key.read_bytes())
         context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
         tried: set[str] = set()
@@ -258,8 +282,9 @@ class Reporter:
         """Groups of admission ports, the best first. The servers in sight of a node that is cut off cannot help, so they come last."""
         if self._sees_others() and not self._times.may_be_cut_off:
             yield [each.address for each in self._view.issuers]
-        yield [f"{each.rpartition(':')[0]}:{self._settings.ports.admission}" for each in papers.servers]
-        yield await admission_addresses(self._settings)
+        yield papers.issuers or [f"{each.rpartition(':')[0]}:{self._settings.ports.admission}" for each in papers.servers]
+        yield await admission_addresses(self._settings, self._settings.admission.known_ports)
+        yield await own_ports(self._settings)
         yield [each.address for each in self._view.issuers]
 
     async def _store(self, answer: Answer) -> None:
@@ -272,17 +297,18 @@ class Reporter:
             takes = is_due or (answer.epoch > 0 and not has_same_terms(before.chain, answer.certificate.encode()))
             await asyncio.to_thread(self._keys.keep_answer, answer.certificate if takes else "", answer.authority)
         elif answer.heritage is not None:
-            await asyncio.to_thread(self._keys.keep_heritage, answer.heritage, self._names, self._identity.address)
+            await asyncio.to_thread(self._keys.keep_heritage, answer.heritage, self._names, self._address)
         elif answer.epoch:
             raise Unavailable("the log does not say yet that this node is a server")
         self._load()
         if not answer.epoch:
             return
-        keys = answer.heritage.gossip_keys if answer.heritage is not None else answer.gossip_keys
-        self._must_join |= keys != self._keys.gossip_keys()
-        await self._gossip.set_keys(keys)
+        if not self._is_apart:
+            keys = answer.heritage.gossip_keys if answer.heritage is not None else answer.gossip_keys
+            self._must_join |= keys != self._keys.gossip_keys()
+            await self._gossip.set_keys(keys)
         if self._own.material.authorities != before.authorities:
-            await asyncio.sleep(2 * LOOK_S)  # the other processes of this node load the files too
+            await asyncio.sleep(2 * LOOK_S)  # the other processes in this folder load the files too
         papers = self._papers()
         if (new := replace(papers, epoch=answer.epoch, authorities=answer.authorities)) != papers:
             await asyncio.to_thread(self._keys.folder.write_papers, new)

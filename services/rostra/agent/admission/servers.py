@@ -9,6 +9,7 @@ from itertools import chain
 
 from rostra.agent.admission.exchange import Answer
 from rostra.agent.config import Settings
+from rostra.agent.config.layouts.node_key import on_tcp
 from rostra.common.model.addresses import host_port
 from rostra.common.programs.look_ups import LookUp
 from rostra.errors import BadRequest, Unavailable
@@ -43,6 +44,13 @@ async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> 
     port = settings.ports.admission
     first, joined = await asyncio.gather(_all_of(known, port), _all_of((*settings.join.start_join, *settings.join.retry_join), port))
     return list(dict.fromkeys([*map(str, first), *(host_port(each.host, port) for each in joined)]))
+
+
+async def own_ports(settings: Settings) -> list[str]:
+    """The admission port of this server's catalog, if that has another host."""
+    doors = on_tcp(settings.roles.catalog) if settings.admission.node_key else ()
+    port = settings.ports.admission
+    return [host_port(each.host, port) for each in await _all_of(doors, port)]
 
 
 async def _all_of(entries: Sequence[str], port: int) -> list[Address]:

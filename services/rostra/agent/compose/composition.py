@@ -126,11 +126,24 @@ def _build_gossip(assembly: Assembly) -> None:
 
 def _build_renewal(assembly: Assembly) -> None:
     from rostra.agent.admission.renewal import Renewal
+    from rostra.agent.admission.siblings import Siblings
 
     tokens, wiring = assembly.tokens, assembly.wiring
-    gossip = assembly.gossip() if wiring.is_here("gossip") else None
+    gossip = assembly.gossip() if assembly.settings.writes_admission_files else None
     settings, identity = assembly.settings, assembly.identity
-    renewal = Renewal(settings, identity, wiring.certificates, gossip, lambda: tokens.for_agent if tokens else "", outside_log(settings))
+    node = assembly.control.node
+    siblings = Siblings(node.listed) if settings.admission.node_key else None
+    renewal = Renewal(
+        settings,
+        identity,
+        wiring.certificates,
+        gossip,
+        lambda: tokens.for_agent if tokens else "",
+        outside_log(settings),
+        siblings=siblings,
+    )
+    if settings.admission.is_apart:
+        node.own.secrets_epoch = renewal.epoch
     assembly.parts.append(renewal)
 
 

@@ -10,6 +10,7 @@
 ``merged``        merges the values of all sources
 ``replica``       rules for a process with ``-servers``
 ``admission``     rules for a node that has its identity from ``-init`` or ``-invite``
+``layouts``       rules for processes on another host than gossip
 ``roles``         rules for roles, upstreams and role doors
 ``etcd``          rules for a log on etcd
 ``rules``         rules for node, domains, HTTP, server, data folder and watches

@@ -38,6 +38,9 @@ class Admitted(NamedTuple):
 
     extra: Mapping[str, Value] = {}
     founds: int | None = None
+    papers: Papers | None = None
+    ports: tuple[str, ...] = ()
+    """The admission ports that the invitation or ``cluster.json`` names."""
 
 
 def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> Admitted:
@@ -84,17 +87,20 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
         diagnostics.problem(merged.origin("primary_datacenter"), "a secure cluster has one datacenter")
     extra: dict[str, Value] = {"admission.is_on": True, f"{AGENTS}.renews_itself": True}
+    ports = invite.addresses if invite is not None else ()
     if papers is None:
         if invite is not None and not (invite.addresses or values["retry_join"] or values["start_join"] or values["bootstrap_expect"] == 1):
             diagnostics.problem(merged.origin(asked[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
-        return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"])
+        return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"], ports=ports)
     extra["join.retry_join"] = (*papers.servers, *(_hosts_to_join(invite) if invite is not None else ()))
     if invite is not None and not papers.knows(invite.fingerprint):
         extra["admission.unknown_authority"] = invite.fingerprint
     if papers.is_first:
-        return Admitted(extra | {"admission.first_tokens": FirstTokens(folder.admin_token())}, founds=int(not papers.servers))
+        return Admitted(
+            extra | {"admission.first_tokens": FirstTokens(folder.admin_token())}, founds=int(not papers.servers), papers=papers
+        )
     founds = values["bootstrap_expect"] if papers.first_tokens.management else 0
-    return Admitted(extra | {"admission.first_tokens": papers.first_tokens}, founds=founds)
+    return Admitted(extra | {"admission.first_tokens": papers.first_tokens}, founds=founds, papers=papers, ports=ports)
 
 
 def _hosts_to_join(invite: Invite) -> list[str]:

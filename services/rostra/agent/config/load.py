@@ -18,6 +18,7 @@ from rostra.agent.config.files import READERS, list_files, read_files, read_frag
 from rostra.agent.config.flags import read_flags, read_variables, split_flags, split_variables, values_of
 from rostra.agent.config.key import Value
 from rostra.agent.config.keys import FLAGS, SETTINGS
+from rostra.agent.config.layouts.node_key import settle_node_key
 from rostra.agent.config.merged import Merged, merge
 from rostra.agent.config.network import settle_addresses
 from rostra.agent.config.public_grpc import settle_public_grpc
@@ -136,6 +137,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     settle_replica(merged, role, machine, diagnostics, is_dev=is_dev)
     admitted = settle_admission(merged, diagnostics, is_dev=is_dev)
     settle_roles(merged, role, diagnostics)
+    admitted = settle_node_key(merged, admitted, diagnostics)
     settle_etcd(merged, diagnostics, is_admitted=admitted.founds is not None)
     settle_kubernetes(merged, diagnostics)
     check_external_checks(merged, diagnostics)

@@ -468,6 +468,12 @@ class Admission(Group, frozen=True):
     """None unless the node is admitted."""
     unknown_authority: bytes = b""
     """The fingerprint in the invitation or ``cluster.json`` of an admitted node, if the node does not know that CA."""
+    node_key: bytes = b""
+    """The private key of ``node_key_file``, in PEM."""
+    is_apart: bool = False
+    """Whether this process has that key, and keeps its own admission files because gossip has another folder."""
+    known_ports: tuple[str, ...] = ()
+    """With that key: the admission ports that the invitation or ``cluster.json`` names."""
 
     def __repr__(self) -> str:
         return f"Admission(is_on={self.is_on})"
@@ -566,3 +572,8 @@ class Settings(Group, frozen=True):
     def keeps_certificates(self) -> bool:
         """Whether the node gets certificates from the cluster, or issues them."""
         return self.admission.issues or self.tls.internal_rpc.renews_itself
+
+    @property
+    def writes_admission_files(self) -> bool:
+        """Whether this process of a node writes them. Otherwise it follows the one with gossip."""
+        return "gossip" in self.roles.run or self.admission.is_apart

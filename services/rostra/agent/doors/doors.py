@@ -121,6 +121,8 @@ def _role_door_on_tcp(assembly: Assembly, names: PeerNames, rights: DoorRights) 
     address = assembly.settings.roles.grpc_addr
 
     async def standing(peer: Peer, context: Any) -> Standing:
+        if assembly.settings.admission.node_key and peer is not Peer.AGENT:  # with a stolen CA, anyone has a server's certificate
+            return Standing.YES if names.has_own_key(context.auth_context()) else Standing.NO
         return Standing.YES if not names.can_tell or names.proves(peer, context.auth_context()) else Standing.NO
 
     host = address.rpartition(":")[0].strip("[]")

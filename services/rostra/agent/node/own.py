@@ -58,6 +58,10 @@ class OwnProcess:
         self.tokens = tokens
         self.started = asyncio.Event()
         self.shared_metrics_address = ""
+        self.secrets_epoch: Callable[[], int] | None = None
+        """Set in a process that fetches the secrets for its own folder."""
+        self.needs_local = bool(settings.admission.node_key)
+        """Whether the node misses the role local before it has ever run. Without it, the servers do not believe this member."""
         self._run = settings.roles.run
         self._address = settings.roles.grpc_addr or door or _address_for_clients(settings)
         self._addresses = settings.addresses
@@ -78,6 +82,8 @@ class OwnProcess:
             address=self._address,
             host=self._host,
             pid=os.getpid(),
+            keeps_secrets=self.secrets_epoch is not None,
+            secrets_epoch=self.secrets_epoch() if self.secrets_epoch is not None else 0,
             has_started=self.started.is_set(),
             shared_metrics_address=self.shared_metrics_address,
             advertise_address=self._addresses.advertise,

@@ -113,7 +113,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._channel_to = channel_to
         self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         self._stored = _read(folder / FILE) if folder is not None else {}
-        expected = {role: self._stored.get(role) is True for role in self._elsewhere if role in self._stored or role in SERVER_ROLES}
+        needed = SERVER_ROLES | {"local"} if own.needs_local else SERVER_ROLES
+        expected = {role: self._stored.get(role) is True for role in self._elsewhere if role in self._stored or role in needed}
         self._roster = Roster(own.describe(), expected)
         with_port = [role for role in self._elsewhere if role == "consensus" or (role == "catalog" and admits)]
         hosts = self._stored.get(HOSTS)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Final
 
 from rostra.agent.tls.certificates import ProcessCertificates
@@ -42,6 +43,11 @@ class PeerNames:
             return True
         return peer is Peer.AGENT and has_name(properties, self._names.client)
 
+    def has_own_key(self, properties: Properties) -> bool:
+        """Whether the caller's certificate is for the key of this process. The handshake has proved that the caller holds it."""
+        own = self._certificates
+        return own is not None and any(_have_one_key(pem, own.material.chain) for pem in properties.get("x509_pem_cert", ()))
+
     def _note_own(self) -> None:
         if self._certificates is not None and (own := _first(self._certificates.material.chain)):
             self._own.add(own)
@@ -54,6 +60,17 @@ def has_name(properties: Properties, name: str) -> bool:
     found = properties.get("peer_dns" if has_alternatives else "x509_common_name", ())
     wanted = name.lower().encode()
     return bool(name) and any(each.lower().removesuffix(b".") in (wanted, b"*." + wanted.partition(b".")[2]) for each in found)
+
+
+@lru_cache(maxsize=32)
+def _have_one_key(pem: bytes, other: bytes) -> bool:
+    from cryptography import x509  # an agent without TLS does not pay for it
+    from cryptography.exceptions import UnsupportedAlgorithm
+
+    try:
+        return x509.load_pem_x509_certificate(pem).public_key() == x509.load_pem_x509_certificate(other).public_key()
+    except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
+        return False
 
 
 def _first(pem: bytes) -> bytes:

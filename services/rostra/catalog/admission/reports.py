@@ -32,10 +32,12 @@ class Reports:
         assert heritage is not None
         return heritage
 
-    async def take(self, node: str, secret: str, report: Membership, *, is_signed: bool) -> tuple[Membership, Heritage | None]:
+    async def take(
+        self, node: str, secret: str, report: Membership, *, is_signed: bool, is_quiet: bool = False
+    ) -> tuple[Membership, Heritage | None]:
         """Returns the stored membership, and the secrets of the log. ``report`` has what the node says of itself. Raises
         ``PermissionDenied`` unless the secret and the key are those of the admitted node with this name. ``is_signed``: the node has
-        proved that it holds the key, which a client of version 0.3 cannot."""
+        proved that it holds the key, which a client of version 0.3 cannot. ``is_quiet``: the record stays as it is."""
         await FreshReads(self._parts).wait(Consistency.DEFAULT)
         store = self._parts.driver.state.store
         # Read together, so that a node never gets secrets that were made after its removal.
@@ -45,7 +47,7 @@ class Reports:
         known = token.membership or Membership()
         if known.key and (known.key != report.key or (not is_signed and (known.is_server or known.fetches_keys))):
             raise PermissionDenied(f"{node} was admitted with another private key, or its agent was set back to version 0.3")
-        if heritage is not None:
+        if heritage is not None and not is_quiet:
             new = replace(
                 report,
                 is_server=known.is_server,  # a server writes this itself, so it is never inferred

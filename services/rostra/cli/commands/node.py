@@ -30,6 +30,25 @@ def run_list(arguments: Sequence[str]) -> None:
         print_with_policies([("Node", "Type", "Address", "Renewed", "Invitation", "State"), *map(_row, found)], found)
 
 
+def run_key(arguments: Sequence[str]) -> None:
+    parser = Parser(
+        "node key",
+        """
+        Prints a new private key for a secure server whose roles run on several hosts. It needs no agent.
+
+            (umask 077; rostra node key > s1.key)
+
+        Give the file to each process of that server as -node-key-file, and to no other node. It is as secret as cluster.json.
+        No rotation changes it: if it leaks, treat the server as stolen.
+        """,
+    )
+    parser.parse(arguments)
+    from rostra.agent.tls.authority import make_key  # the other commands start without cryptography
+
+    for line in make_key().decode().splitlines():
+        print_line(line)
+
+
 def run_grant(arguments: Sequence[str]) -> None:
     parser = Parser(
         "node grant",

@@ -1,4 +1,4 @@
-"""The files that admission keeps in a data folder. Only the process with the gossip role writes them."""
+"""The files that admission keeps in a data folder. Only one process writes them: the one with gossip, if the folder has one."""
 
 from __future__ import annotations
 
@@ -32,6 +32,10 @@ class Papers(msgspec.Struct, frozen=True, kw_only=True):
     first_tokens: FirstTokens = FirstTokens()
     cluster_id: str = ""
     """The ID of the log on etcd that this server has taken its secrets from."""
+    issuers: tuple[str, ...] = ()
+    """The admission ports of the other servers, which may be on other hosts than their gossip."""
+    shares_key: bool = False
+    """The private key is that of ``-node-key-file``."""
 
     def knows(self, fingerprint: bytes) -> bool:
         """Whether this is an authority of the node's cluster."""

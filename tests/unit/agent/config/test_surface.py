@@ -234,7 +234,7 @@ def test_each_key_of_the_surface_works_or_is_warned_of_or_is_refused_by_name(
     assert outcome(key, ["-config-file", "one.json"], machine, path) is key.support
 
 
-WITH_FOLDER = {"init", "init_from", "invite", "invite_file", "auto_encrypt.tls", "auto_encrypt.allow_tls"}
+WITH_FOLDER = {"init", "init_from", "invite", "invite_file", "node_key_file", "auto_encrypt.tls", "auto_encrypt.allow_tls"}
 """They do not work beside ``-dev``: see test_admission.py."""
 FURTHER = sorted(path for path in set(SETTINGS) - WITH_FOLDER - set(KEYS_OF_2_3) - set(KEYS_OF_3_5) if not path.startswith("upstreams."))
 
@@ -297,7 +297,7 @@ def test_each_row_that_works_is_read_by_somebody() -> None:
     used_while_loading = by_family | {path for path in TLS if not path.startswith(SECTIONS_OF_TLS)}
     used_while_loading |= {*OLD_NAMES, *OLD_CONSOLE_NAMES, "acl_datacenter", "audit.sink", "watches"}
     used_while_loading |= {"http_config.read_timeout", "http_config.read_header_timeout"}
-    used_while_loading |= {"invite_file", "auto_encrypt.tls", "auto_encrypt.allow_tls", "tls.grpc.use_auto_cert"}
+    used_while_loading |= {"invite_file", "node_key_file", "auto_encrypt.tls", "auto_encrypt.allow_tls", "tls.grpc.use_auto_cert"}
     used_while_loading -= {path for path in used_while_loading if SETTINGS[path].support is not Support.WORKS}
     idle = [key.path for key in SETTINGS.values() if key.support is Support.WORKS and not key.field]
     assert set(idle) == used_while_loading

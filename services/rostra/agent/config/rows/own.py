@@ -37,6 +37,8 @@ ADMISSION = (
     Key(WORKS, "backup_key_file", STRING, "", "File with the key of a sealed backup, for init_from.", flags=("backup-key-file",),
         field="admission.backup_key_file"),
     Key(WORKS, "invite_file", STRING, "", "File with the invitation.", flags=("invite-file",)),
+    Key(WORKS, "node_key_file", STRING, "", "File with the output of rostra node key, for a secure server whose roles run on several "
+        "hosts. Each of its processes gets the same file.", flags=("node-key-file",)),
     Key(WORKS, "certificate_lifetime", Kind.DURATION, 72 * 3600.0, "How long the certificates last that this server issues. Each is "
         "renewed after half of it.", field="admission.certificate_lifetime_s", minimum=10.0, maximum=3650 * 86400.0),
     Key(WORKS, "certificate_names", Kind.STRINGS, (), "Further DNS names in the certificate of this server of a secure cluster, such as "

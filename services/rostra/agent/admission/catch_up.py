@@ -1,0 +1,48 @@
+"""A process with its own folder fetches the secrets before its roles start, if gossip no longer trusts its certificate."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import Final
+
+from rostra.agent.admission.gossip_view import GossipView
+from rostra.agent.admission.newcomer import TRY_AGAIN_S
+from rostra.agent.admission.reporter import Reporter
+from rostra.agent.config import Settings
+from rostra.agent.tls.certificates import ProcessCertificates
+from rostra.agent.tls.peer_check import check_peer
+from rostra.common.model.identity import Identity
+from rostra.common.role_clients.gossip import GossipClient
+
+log = logging.getLogger("rostra.agent")
+
+ADVICE: Final = "if no other catalog runs, stop this process, and copy the folder admission from another process of this server"
+
+
+class CatchUp:
+    """For the time in which the process waits for the first answer of gossip."""
+
+    def __init__(self, settings: Settings, certificates: ProcessCertificates, gossip: GossipClient) -> None:
+        assert certificates.internal_rpc is not None
+        own = settings.identity
+        identity = Identity(name=own.node_name, id=own.node_id, datacenter=own.datacenter, address="", wan_address="", server=True)
+        self._own = certificates.internal_rpc
+        self._door = settings.roles.gossip[0]
+        self._reporter = Reporter(settings, identity, self._own, gossip, GossipView(own.datacenter), certificates.follow)
+        self._has_warned = False
+
+    async def after_failure(self) -> None:
+        """Renews an expired certificate, and reports if TLS with gossip fails. A report waits for a leader, so a cluster that starts as
+        a whole must not wait for one."""
+        await self._reporter.keep_files()
+        if not (reason := (await check_peer(self._door, self._own.material)).reason):
+            return
+        before = self._reporter.epoch
+        await self._reporter.report()
+        if self._reporter.epoch != before:
+            return
+        if not self._has_warned:
+            log.warning("gossip has other secrets, and no server has sent newer ones", extra={"reason": reason, "advice": ADVICE})
+            self._has_warned = True
+        await asyncio.sleep(TRY_AGAIN_S)

@@ -1,0 +1,88 @@
+"""One process writes the admission files of a data folder, and the others there wait for them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from rostra.agent.admission.outcomes import Failures
+from rostra.agent.config import Settings
+from rostra.agent.config.layouts.node_key import on_tcp
+from rostra.agent.config.roles import SERVER_ROLES, WITHOUT_DOOR
+from rostra.agent.folder import DataFolder
+from rostra.agent.tls.peer_check import check_peer
+from rostra.common.locks import Taken, lock_file
+from rostra.errors import RostraError
+
+log = logging.getLogger("rostra.agent")
+
+LOOK_S: Final = 0.1
+
+
+def has_catalogs_folder(settings: Settings) -> bool:
+    """Whether the catalog of this server uses the data folder of this process."""
+    return not settings.admission.node_key or ("catalog" in settings.roles.run and not settings.roles.observer)
+
+
+@contextmanager
+def only_writer(settings: Settings) -> Iterator[None]:
+    """Raises ``RostraError`` if another process writes the admission files of this folder. Without a key file, only gossip does."""
+    if not (settings.admission.node_key and settings.writes_admission_files):
+        yield
+        return
+    data = DataFolder(Path(settings.server.data_dir), ()).path
+    try:
+        lock = lock_file(data / "admission.lock")
+    except Taken as owner:
+        raise RostraError(f"data folder {data}: {owner} uses it. With -node-key-file, give each process its own -data-dir") from None
+    try:
+        yield
+    finally:
+        os.close(lock)
+
+
+async def wait_for_files(settings: Settings, last: Path) -> None:
+    """Returns when a process without gossip can start. ``last`` is the file that the process with gossip writes last. Raises
+    ``RostraError`` if that process turns out to have another data folder."""
+    needs_files = settings.tls.internal_rpc.renews_itself  # else the process has a certificate, and reads the files when they come
+    serves_clients = not SERVER_ROLES.isdisjoint(settings.roles.run) and not settings.roles.observer
+    if _exists(last) or not (needs_files or serves_clients):
+        return
+    log.info("waiting for the process with gossip, which admits the node", extra={"folder": last.parent})
+    await _require_shared_folder(settings, last)
+    while needs_files and not _exists(last):  # noqa: ASYNC110
+        await asyncio.sleep(LOOK_S)
+
+
+async def _require_shared_folder(settings: Settings, last: Path) -> None:
+    """An address proves nothing, because containers share a volume. But gossip locks its folder before it opens its door."""
+    data, failures = Path(settings.server.data_dir), Failures("no process with gossip uses the data folder of this one")
+    doors = on_tcp(settings.roles.gossip)
+    while True:
+        answers = bool(doors) and bool((await check_peer(doors[0], None)).reason)
+        if _exists(data / "gossip.lock") or _exists(last):
+            return
+        if answers:
+            raise RostraError(f"gossip at {doors[0]} has another data folder than {data}: {_advice(settings)}")
+        failures.note(RostraError(f"if gossip runs on another host, {_advice(settings)}"))
+        await asyncio.sleep(LOOK_S)
+
+
+def _advice(settings: Settings) -> str:
+    if not settings.admission.is_on:
+        return "with auto_encrypt, the roles of a node must share one folder"
+    if WITHOUT_DOOR.issuperset(settings.roles.run):
+        return "run this role as a replica, with -servers and an invitation"
+    if settings.etcd.is_on or not settings.server.enabled:
+        return f"the roles of a secure {'server on etcd' if settings.server.enabled else 'client'} must share one folder"
+    return "run rostra node key, and start each process of the server with that key as -node-key-file, in an empty folder"
+
+
+def _exists(file: Path) -> bool:
+    """It may block, because nothing else runs yet."""
+    return file.exists()

@@ -1,0 +1,50 @@
+"""The private key that the processes of a server on several hosts share, and what each derives from it (HKDF, RFC 5869)."""
+
+from __future__ import annotations
+
+import uuid
+from pathlib import Path
+from typing import Final
+
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
+
+from rostra.common.text_files import as_utf8
+from rostra.errors import RostraError
+
+MAX_BYTES: Final = 65536
+
+
+def read_node_key(path: Path) -> bytes:
+    """Returns the key in PEM, in the same form however the file was saved. Raises ``RostraError``."""
+    try:
+        with path.open("rb") as file:
+            key = load_pem_private_key(as_utf8(file.read(MAX_BYTES)), None)
+    except OSError as error:
+        raise RostraError(f"{path}: {error.strerror}") from None
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        key = None
+    if not isinstance(key, ec.EllipticCurvePrivateKey) or not isinstance(key.curve, ec.SECP256R1):
+        raise RostraError(f"{path} holds no private key on the curve P-256, in PEM: rostra node key prints one")
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+def token_of(key: bytes, node: str) -> str:
+    """The secret of the node's token."""
+    return _derived(key, f"rostra token of {node.lower()}")
+
+
+def node_id_of(key: bytes, node: str) -> str:
+    """The ID of the node. It is public, and reveals neither the key nor the token."""
+    return _derived(key, f"rostra node ID of {node.lower()}")
+
+
+def _derived(key: bytes, purpose: str) -> str:
+    """Every later version must derive the same values."""
+    private = load_pem_private_key(key, None)
+    assert isinstance(private, ec.EllipticCurvePrivateKey), "read_node_key has checked it"
+    secret = private.private_numbers().private_value.to_bytes(32)
+    return str(uuid.UUID(bytes=HKDF(SHA256(), 16, None, purpose.encode()).derive(secret), version=4))
