@@ -1,7 +1,7 @@
 """Makes the pages of the reference from the tables that the code itself uses; ``--check`` fails when those committed differ.
 
 Each page is one function: rows of the table of settings, of the table of commands, of the gateway's routes, of the contracts, of the
-metrics registry. Needs the ``dev`` dependency group (protoc).
+metrics registry. Other pages have only generated parts, between two marks. Needs the ``dev`` dependency group (protoc).
 """
 
 from __future__ import annotations
@@ -9,9 +9,10 @@ from __future__ import annotations
 import argparse
 import importlib
 import pkgutil
+import re
 import sys
 import tempfile
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from unittest.mock import MagicMock
 
@@ -21,7 +22,12 @@ from grpc_tools import protoc
 from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.metrics import MetricWrapperBase
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2]))  # for the modules beside this script
+
 import rostra
+from docs.reference import lists
+from docs.reference.markup import Page, cell, code, table
+from docs.reference.python_api import python_api
 from rostra.agent.config.help import default_text
 from rostra.agent.config.key import Key, Support
 from rostra.agent.config.keys import DEFINITION_FIELDS, GROUPS
@@ -43,11 +49,9 @@ from rostra.gateway.settings import GatewaySettings
 HERE = Path(__file__).resolve().parent
 PROTO = HERE.parents[1] / "proto"
 SUPPORT = {Support.WORKS: "", Support.HARMLESS: "**Accepted, without effect**", Support.REFUSED: "**Refused at start**"}
-AREAS = {"/": "The API about itself", "/v1/openapi.json": "The API about itself", "/dns-query": "DNS over HTTPS"}
-FIRST_AREAS = ("Catalog", "Health", "Kv", "Session", "The API about itself", "Openapi.html", "DNS over HTTPS", "Coordinate", "Txn")
+AREAS = dict.fromkeys(("/", "/v1/openapi.json", "/v1/openapi.html"), "The API about itself") | {"/dns-query": "DNS over HTTPS"}
+FIRST_AREAS = ("Catalog", "Health", "Kv", "Session", "The API about itself", "DNS over HTTPS", "Coordinate", "Txn")
 SERVICE, METHOD = 6, 2  # field numbers in FileDescriptorProto and ServiceDescriptorProto, of which a comment's path is made
-
-Page = Iterator[str]
 
 
 def configuration() -> Page:
@@ -123,10 +127,11 @@ def _flag(flag: FlagText) -> Sequence[str]:
 
 
 def http() -> Page:
-    yield "# HTTP API"
+    yield "# HTTP API (REST)"
     yield (
         "Consul's paths, parameters, bodies and answers, on port 8500. A running agent describes itself at `/v1/openapi.json` "
-        "(OpenAPI 3.1), with the schema of every body. What differs on purpose is in [differences](differences.md)."
+        "(OpenAPI 3.1), with the schema of every body. What differs on purpose is in [differences](differences.md). "
+        "[Reads and blocking queries](reads.md), [filters](filters.md) and [transactions](transactions.md) have their own pages."
     )
     served, _ = build_table(MagicMock(), GatewaySettings())
     areas: dict[str, list[Route]] = {area: [] for area in FIRST_AREAS}
@@ -144,13 +149,19 @@ def http() -> Page:
     )
     yield "## Parameters"
     yield f"Where the tables say *reading*, a request takes {', '.join(map(code, READ_PARAMETERS))}."
-    yield table(("parameter", "meaning"), [(code(name), cell(text)) for name, text in DESCRIPTIONS.items()])
+    yield table(("parameter", "meaning"), [(code(name), cell(text)) for name, text in sorted(DESCRIPTIONS.items())])
+    yield "Of single routes:"
+    special = [route for route in served.routes if not route.path.startswith("/v1/console/")]
+    rows = [
+        (code(f"{route.method} {route.path}"), code(name), cell(text)) for route in special for name, text in route.descriptions.items()
+    ]
+    yield table(("request", "parameter", "meaning"), rows)
     yield "Of `/v1/console/`:"
     yield table(("parameter", "meaning"), [(code(name), cell(text)) for name, text in CONSOLE_DESCRIPTIONS.items()])
     yield "## Not served"
-    yield "These answer 501 with a text, never 404, which clients take for an absent key."
+    yield "Except for the routes above, these paths and all below them answer 501, never 404, which clients take for an absent key."
     yield "Without access control, `/v1/acl` and `/v1/agent/token` answer 401 `ACL support disabled`."
-    yield table(("path and all below it", "what it is for"), [(code(path), cell(text)) for path, text in UNSERVED.items()])
+    yield table(("path", "what it is for"), [(code(path), cell(text)) for path, text in UNSERVED.items()])
 
 
 def _route(route: Route) -> Sequence[str]:
@@ -251,20 +262,21 @@ PAGES: Mapping[str, Callable[[], Page]] = {
     "grpc.md": grpc,
     "metrics.md": metrics,
 }
+PARTS: Mapping[str, Sequence[Callable[[], Page]]] = {
+    "filters.md": [lists.selectors],
+    "transactions.md": [lists.key_verbs, lists.catalog_verbs],
+    "python.md": [python_api],
+}
 
 
-def cell(text: str) -> str:
-    """Text in which nothing is Markdown or HTML by accident."""
-    return text.replace("|", "\\|").replace("<", "&lt;").replace("*", "\\*")
-
-
-def code(text: str) -> str:
-    return f"`{text.replace('|', chr(92) + '|')}`" if text else ""
-
-
-def table(header: Sequence[str], rows: Iterator[Sequence[str]] | Sequence[Sequence[str]]) -> str:
-    lines = [header, ["---"] * len(header), *rows]
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+def filled(name: str) -> str:
+    """Returns the page with its generated parts renewed."""
+    text = (HERE / name).read_text()
+    for part in PARTS[name]:
+        start, end = f"<!-- generate.py: {part.__name__} -->", f"<!-- end of {part.__name__} -->"
+        before, _, after = re.split(f"{start}|{end}", text)
+        text = before + "\n\n".join([start, *part(), end]) + after
+    return text
 
 
 def render(page: Callable[[], Page]) -> str:
@@ -277,8 +289,9 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="compare with the committed pages, write nothing")
     is_check = parser.parse_args().check
     code_of_exit = 0
-    for name, page in PAGES.items():
-        text, path = render(page), HERE / name
+    texts = {name: render(page) for name, page in PAGES.items()} | {name: filled(name) for name in PARTS}
+    for name, text in texts.items():
+        path = HERE / name
         if not is_check:
             path.write_text(text)
         elif not path.exists() or path.read_text() != text:

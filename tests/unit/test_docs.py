@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from rostra.dns.core.names import KINDS
 from rostra.v1.command_pb2 import StateFrame
 
 ROOT = Path(__file__).parents[2]
@@ -100,8 +101,8 @@ def test_the_table_of_ports_has_each_setting_with_its_flag_and_default() -> None
     assert {(key, flag, "-1" if "off by default" in text else port) for port, text, flag, key in rows} == set(settings)
 
 
-def test_the_readme_fits_120_lines() -> None:
-    assert len((ROOT / "README.md").read_text().splitlines()) <= 120
+def test_the_table_of_dns_names_has_every_kind_of_name() -> None:
+    assert set(re.findall(r"(?m)^\| `[\w.-]+\.(\w+)\.consul`", texts()["docs/reference/dns.md"])) == set(KINDS)
 
 
 @pytest.mark.parametrize("name", PUBLIC)

@@ -41,9 +41,9 @@ DESCRIPTIONS: Final = {
     "leader": "The default: linearizable under the leader's lease.",
     "max_stale": "Catalog and health: as stale, until the last contact with a leader is older than this. Other reads ignore it.",
     "segment": "There are no network segments: with this parameter the list is empty.",
-    "index": "Block until the index of the answer differs from this one.",
+    "index": "X-Consul-Index of the last answer: block until the answer has another one.",
     "wait": "Longest time to block, with a unit: 10s, 5m.",
-    "filter": "Expression that selects the items of the list.",
+    "filter": 'Expression that selects items by their fields, such as Service.Meta.version == "2". See docs/reference/filters.md.',
     "pretty": "Indent the answer.",
     "token": "Secret of the token that the request acts for. The header X-Consul-Token is better, because logs show URLs.",
     "near": "Node name, or _agent: sort the list by round-trip time from this node.",
@@ -62,7 +62,7 @@ DESCRIPTIONS: Final = {
     "start-after": "With recurse or keys: only keys after this one, in order of bytes.",
     "limit": "With recurse or keys: the largest number of items.",
     "flags": "A number of 64 bits for the client's own use.",
-    "cas": "Write only if the key still has this ModifyIndex; 0: only if it does not exist.",
+    "cas": "Write only if the record still has this ModifyIndex. For a key, 0 means that it does not exist.",
     "acquire": "Session ID: lock the key for this session.",
     "seal": "Seal the file, if the cluster seals its backups.",
     "progress": "Answer with lines of JSON while the work goes on. The last line has Restored or Error.",
@@ -73,7 +73,49 @@ DESCRIPTIONS: Final = {
     "revive-binding-rule": "Bring back the binding rule with this ID as the backup has it; may be repeated.",
     "format": "Snapshot: consul, or rostra (the default without a User-Agent). Metrics: prometheus. Health: text.",
     "release": "Session ID: give the lock of this session back.",
+    "address": "HOST:PORT of the server, as the Raft configuration has it.",
+    "id": "ID of the server, as the Raft configuration has it.",
+    "authmethod": "List only records of the auth method with this name.",
+    "policy": "List only records that have the policy with this ID.",
+    "role": "List only tokens that have the role with this ID.",
+    "servicename": "List only tokens that have an identity of this service.",
+    "global": "Count in all datacenters.",
+    "hash": "X-Consul-ContentHash of the last answer: block until the service has another one.",
+    "local-only": "true: list only the keys of this datacenter.",
+    "relay-factor": "From 0 to 5: each member also sends its answer through so many others.",
+    "logjson": "Send each line as JSON.",
+    "loglevel": "The lowest level to send: trace, debug, info (the default), warn or error.",
+    "name": "List only events with this name.",
+    "note": "Text that becomes the output of the check.",
+    "prune": "Also remove the member from the list at once.",
+    "reason": "Text that becomes the notes of the maintenance check.",
+    "replace-existing-checks": "Remove the checks of the service that the body lacks.",
+    "service": "List only entries of the service with this name.",
+    "wan": "Use the WAN pool, which has the servers of all datacenters.",
 }
+_IN_PATH: Final = {
+    "/v1/agent/service/": "ID of the instance. By default that is the name of its service.",
+    "/v1/agent/health/service/id/": "ID of the instance.",
+    "/v1/event/": "Name of the event.",
+    "{query}/": "ID or name of the prepared query.",
+    "{accessor}": "Accessor ID of the token, not its secret.",
+    "{address}": "HOST or HOST:PORT of a member's gossip.",
+    "{check}": "ID of the check.",
+    "{invitation}": "ID of the invitation.",
+    "{key}": "The key, which may have slashes; or the beginning of several keys.",
+    "{name}": "Name of the record.",
+    "{node}": "Name of the node.",
+    "{policy}": "ID of the policy.",
+    "{prefix}": "The beginning of the keys; empty for all keys.",
+    "{query}": "ID of the prepared query.",
+    "{role}": "ID of the role.",
+    "{rule}": "ID of the binding rule.",
+    "{service}": "Name of the service.",
+    "{session}": "ID of the session.",
+    "{state}": "passing, warning, critical or any.",
+    "{type}": "default, agent, agent_recovery, dns, config_file_service_registration or replication.",
+}
+"""The meaning of the parameter in a path. The first entry whose key the path contains applies."""
 
 _CHOICES: Final[Mapping[str, Iterable[str]]] = {"state": STATES, "sort": ORDERS, "kind": KINDS}
 
@@ -99,7 +141,7 @@ def _operation(route: Route, bodies: Mapping[type, Any]) -> dict[str, Any]:
         "summary": route.summary,
         "operationId": re.sub(r"[^a-z0-9]+", "_", f"{route.method} {route.path}".lower()).strip("_"),
         "parameters": [
-            *map(_path_parameter, re.findall(r"\{(\w+)\}", route.path)),
+            *(_path_parameter(name, route) for name in re.findall(r"\{(\w+)\}", route.path)),
             *(_query_parameter(name, route) for name in route.parameters),
         ],
         "responses": _responses(route),
@@ -113,8 +155,9 @@ def _operation(route: Route, bodies: Mapping[type, Any]) -> dict[str, Any]:
     return operation
 
 
-def _path_parameter(name: str) -> dict[str, Any]:
-    return {"name": name, "in": "path", "required": True, "schema": {"type": "string"}}
+def _path_parameter(name: str, route: Route) -> dict[str, Any]:
+    description = next((text for part, text in _IN_PATH.items() if part in route.path), "")
+    return {"name": name, "in": "path", "required": True, "schema": {"type": "string"}, "description": description}
 
 
 def _query_parameter(name: str, route: Route) -> dict[str, Any]:

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import itertools
 import re
+from pathlib import Path
+from unittest.mock import MagicMock
 
 import msgspec
 import pytest
 
 from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.gateway.openapi import describe
+from rostra.gateway.routes import build_table
+from rostra.gateway.settings import GatewaySettings
 from tests.fuzz.agents.http import BODIES as FUZZED_BODIES
 
 from .conftest import World
@@ -21,6 +26,37 @@ async def test_the_description_names_every_route_and_nothing_else(world: World) 
     assert described == {(route.method, route.path) for route in world.role.table.routes}
     identifiers = [operation["operationId"] for methods in document["paths"].values() for operation in methods.values()]
     assert len(set(identifiers)) == len(identifiers)
+
+
+def parameters_of_all_routes():
+    """Pairs of path and parameter, also of the routes that need access control."""
+    table, _ = build_table(MagicMock(), GatewaySettings())
+    paths = describe(table.routes, "")["paths"]
+    assert "/v1/acl/tokens" in paths
+    return [(path, each) for path in paths for operation in paths[path].values() for each in operation["parameters"]]
+
+
+def test_every_parameter_has_a_meaning() -> None:
+    assert [(path, each["name"]) for path, each in parameters_of_all_routes() if not each.get("description")] == []
+
+
+def selectors_in_the_manual():
+    """By path, the selectors of texts that the page on filters lists."""
+    page = (Path(__file__).parents[3] / "docs/reference/filters.md").read_text()
+    sections = re.findall(r"(?s)\n### .*?\n\n(.*?)\n.*?\| text \| (.*?) \|", page)
+    return {path: re.findall("`(.+?)`", texts) for paths, texts in sections for path in re.findall("`(.+?)`", paths)}
+
+
+def test_the_manual_has_selectors_for_exactly_the_routes_with_a_filter() -> None:
+    assert set(selectors_in_the_manual()) == {path for path, each in parameters_of_all_routes() if each["name"] == "filter"}
+
+
+async def test_a_route_takes_the_selectors_that_the_manual_lists_for_it(world: World) -> None:
+    for path, selectors in selectors_in_the_manual().items():
+        if not path.startswith(("/v1/acl/", "/v1/internal/")):  # the servers filter these
+            target = re.sub("{.*}", "any", path) + "?filter=" + "+or+".join(f"{each}==a" for each in selectors)
+            assert (await world.get(target)).status == 200, path
+            assert (await world.get(f"{target}+or+Unknown==a")).status == 400, path
 
 
 async def test_the_fuzz_test_has_a_body_for_each_route_that_takes_json(world: World) -> None:

@@ -23,8 +23,8 @@ MAX_INDEX: Final = 2**64 - 1
 _TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
-READ_PARAMETERS: Final = ("dc", "stale", "consistent", "leader", "max_stale", "index", "wait", "filter", "pretty", "token")
-"""Query parameters of every catalog and health read."""
+READ_PARAMETERS: Final = ("dc", "stale", "consistent", "leader", "max_stale", "index", "wait", "pretty", "token")
+"""Query parameters of every read of the catalog, health, keys and sessions."""
 _OPTIONS: Final = frozenset({"wait", "index", "stale", "consistent", "cached", "max_stale"})
 """Those that ``read_options`` looks at."""
 _PLACES: Final = frozenset({"partition", "sg", "peer"})

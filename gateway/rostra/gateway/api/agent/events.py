@@ -52,7 +52,8 @@ class EventEndpoints(Subject):
         return [
             Route("PUT", "/v1/event/fire/{name}", "Sends a user event to every agent. The body is its payload.", self.fire,
                   (Right(Resource.EVENT, WRITE, On.PATH),), ("dc", "node", "service", "tag"), checks=DEFAULT_PLACE, body_type=PAYLOAD_TYPE,
-                  answers=ANSWERS_JSON),
+                  answers=ANSWERS_JSON,
+                  descriptions={name: f"Regular expression: only agents with a matching {name} keep the event." for name in FILTERS}),
             Route("GET", "/v1/event/list", "Lists the last user events that reached this agent.", self.list,
                   (Right(Resource.EVENT, READ, hides=True),), ("name", *FILTERS, "index", "wait"), checks=DEFAULT_PLACE,
                   rated=Rated.NEVER, descriptions={name: _LISTS_ONLY.format(name) for name in FILTERS}),

@@ -50,7 +50,8 @@ class AllDatacenters(Subject):
             self.route("/v1/health/state/{state}", "Lists the checks in a state.", CatalogReads.health_state, (SEE_NODES, SEE_SERVICES),
                        meta_near),
         ]  # fmt: skip
-        return [replace(route, read_shared_by=TopicKind.SERVICE) for route in routes]  # all topics of discovery have one visible set
+        # All topics of discovery have one visible set.
+        return [replace(route, parameters=(*route.parameters, "filter"), read_shared_by=TopicKind.SERVICE) for route in routes]
 
     def route(
         self,
