@@ -30,10 +30,11 @@ _REFUSALS: Final = {
 """The statuses that every route has."""
 _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys", "progress"}
-    | {"seal", "revoke-invitation", "deleted", "no-values"}
+    | {"seal", "revoke-invitation", "deleted", "no-values", "edge"}
 )
 _MANY: Final = frozenset({"tag", "node-meta", "revive-policy", "revive-role", "revive-auth-method", "revive-binding-rule"})
 DESCRIPTIONS: Final = {
+    "edge": "List only the replicas of DNS and the gateway.",
     "revoke-invitation": "Also revoke the invitation that the node came with.",
     "dc": "Datacenter. Default: that of the agent.",
     "stale": "Answer at once from this agent's view, even without a leader.",

@@ -1045,10 +1045,13 @@ class ListAdmittedNodesRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     PAGED_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
+    ONLY_EDGES_FIELD_NUMBER: _builtins.int
     paged: _builtins.bool
     """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
     after: _builtins.str
     """For a further page: "next" of the page before."""
+    only_edges: _builtins.bool
+    """Return only replicas of DNS and the gateway. A server before version 0.6 ignores this."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
@@ -1059,10 +1062,11 @@ class ListAdmittedNodesRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         paged: _builtins.bool = ...,
         after: _builtins.str = ...,
+        only_edges: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "paged", b"paged"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "only_edges", b"only_edges", "paged", b"paged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -66,6 +66,7 @@ class Status(Subject):
                 "backups": self._of_backups(request, members),
             }
             encrypted = tasks.create_task(self._is_gossip_encrypted(hidden))
+            replicas = tasks.create_task(self._replicas(request))
             runners = tasks.create_task(self._of_runners(request))
             judged = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
         found = {subject: task.result() for subject, task in judged.items()}
@@ -84,9 +85,25 @@ class Status(Subject):
             "state": verdicts.worst(each.state for each in found.values()),
             "verdicts": [{"subject": subject, **msgspec.structs.asdict(each)} for subject, each in found.items()],
             "services": [{key: value for key, value in msgspec.to_builtins(each).items() if key != "troubles"} for each in processes],
+            "replicas": replicas.result(),
             "gossip_encrypted": encrypted.result(),
             "hidden": hidden,
         }
+
+    async def _replicas(self, request: Request) -> list[Fields] | None:
+        """The replicas of a secure cluster, the latest report first. None without acl:read, and if no leader tells them in time."""
+        may_ask = request.rights is not UNCHECKED and request.rights.caller.allows(Resource.ACL, Level.READ)
+        if self._backends.acl is None or not (self._settings.is_secure_cluster and may_ask and self._backends.reader.contact.known_leader):
+            return None
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                found = await self._backends.acl.admitted_nodes(only_edges=True)
+        except (RostraError, TimeoutError):
+            return None
+        return [
+            {"name": each.name, "address": each.address, "state": each.state, "reported_ms": each.renewed_ns // 1_000_000}
+            for each in sorted(found, key=lambda each: -each.renewed_ns)
+        ]
 
     async def _is_gossip_encrypted(self, hidden: Sequence[str]) -> bool | None:
         """None if the token may not know, or if gossip does not answer."""

@@ -198,7 +198,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     async def ListAdmittedNodes(self, request: acl_pb2.ListAdmittedNodesRequest, context: Any) -> acl_pb2.ListAdmittedNodesResponse:
         await self._require(Level.READ, request.header)
         answer, page = acl_pb2.ListAdmittedNodesResponse(lists_policies=True), NamedPage(request, "admitted", max_bytes=RAISED_BYTES)
-        listed = (await self._fresh_members(request.header)).listed(page.after[0])
+        listed = (await self._fresh_members(request.header)).listed(page.after[0], only_edges=request.only_edges)
         await page.fill(answer.nodes, listed, admitted_node_to_proto)
         answer.next = page.next
         return answer

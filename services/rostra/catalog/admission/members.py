@@ -43,9 +43,15 @@ class Members:
         self._consensus = consensus
         self._gossip = gossip
 
-    def listed(self, after: str) -> Iterator[tuple[str, AdmittedNode]]:
+    def listed(self, after: str, *, only_edges: bool = False) -> Iterator[tuple[str, AdmittedNode]]:
         """The nodes behind the folded name ``after`` with their folded names, in order."""
-        while after := next(self._store.access.tokens.members.irange(after, inclusive=(False, True)), ""):
+
+        def following(name: str) -> str:
+            tokens = self._store.access.tokens
+            names = tokens.members.irange(name, inclusive=(False, True))
+            return next((each for each in names if not only_edges or ((found := tokens.get(tokens.members[each])) and found.is_edge)), "")
+
+        while after := following(after):
             if (record := self._store.access.member(after)) is not None:
                 yield after, self._shown(record)
 

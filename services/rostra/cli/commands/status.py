@@ -27,6 +27,7 @@ COLOURS: Final = {
     **dict.fromkeys(("critical", "down", "stopped"), "red"),
 }
 SERVICES: Final = ("Service", "State", "Version", "PID", "Address")
+MOST_REPLICAS: Final = 20
 HEADINGS: Final = {"passing": "is well", "unknown": "may be well, but not everything is known"}
 NO_SERVER: Final = "no server answers"
 """A part of the refusal of an agent before version 0.5 that cannot look the token up."""
@@ -47,7 +48,8 @@ def run(arguments: Sequence[str]) -> int:
             rostra status
 
         The exit code is 0 if everything is passing, and otherwise 2. What could not be asked, or what the token may not see, is
-        unknown. A token with agent:read, node:read and operator:read sees everything.
+        unknown. A token with agent:read, node:read and operator:read sees every verdict. With acl:read, a secure cluster also lists its
+        replicas.
         """,
     )
     add_http_flags(parser)
@@ -114,6 +116,19 @@ def _show(status: Status) -> None:
     if status["services"]:
         print_text("\n")
         print_table([SERVICES, *map(_service, status["services"])], COLOURS)
+    if status.get("replicas"):
+        _show_replicas(status["replicas"], status["now_ms"])
+
+
+def _show_replicas(replicas: Sequence[Mapping[str, Any]], now_ms: int) -> None:
+    rows = [("Replica", "State", "Last report", "Address")]
+    for each in replicas[:MOST_REPLICAS]:
+        age_s = max(0, now_ms - each["reported_ms"]) // 1000
+        rows.append((each["name"], each["state"], f"{age_s} s ago" if age_s < 120 else f"{age_s // 60} min ago", each["address"]))
+    print_text("\n")
+    print_table(rows)
+    if len(replicas) > MOST_REPLICAS:
+        print_text(f"rostra node list shows all {len(replicas):,}.\n")
 
 
 def _service(process: Mapping[str, Any]) -> list[str]:

@@ -122,10 +122,10 @@ class AccessClient(ServerClient):
             raise Unsupported("an invitation with a policy needs version 0.5 on all servers")
         return token_from_proto(answer.token), answer.text
 
-    async def admitted_nodes(self) -> Sequence[AdmittedNode]:
+    async def admitted_nodes(self, *, only_edges: bool = False) -> Sequence[AdmittedNode]:
         """The nodes of a cluster that admits them, in order of name."""
-        pages = self._pages("ListAdmittedNodes", acl_pb2.ListAdmittedNodesRequest())
-        nodes = {each.name: (each, page.lists_policies) async for page in pages for each in page.nodes}
+        pages = self._pages("ListAdmittedNodes", acl_pb2.ListAdmittedNodesRequest(only_edges=only_edges))
+        nodes = {each.name: (each, page.lists_policies) async for page in pages for each in page.nodes if each.is_edge or not only_edges}
         return [admitted_node_from_proto(each, lists_policies=listed) async for each, listed in in_slices(nodes.values())]
 
     async def set_node_policies(self, name: str, policies: Sequence[Link]) -> AdmittedNode:

@@ -377,6 +377,20 @@ async def test_an_invitation_keeps_its_present_policies_and_regains_no_deleted_o
 
 
 @pytest.mark.parametrize("in_consuls_format", [False, True])
+@pytest.mark.parametrize("fields", [{"invitation": Invitation(for_edges=True)}, {"membership": Membership(is_edge=True)}])
+async def test_the_marks_of_replicas_return_after_a_loss_and_need_level_6(fields, in_consuls_format):
+    lost, new = Cluster("a"), Cluster("b", level=5)
+    lost.token("edge", **fields)
+    file = lost.backup(in_consuls_format=in_consuls_format)
+    with pytest.raises(Unsupported):
+        await new.restore(file)
+    new.level = 6
+    await new.restore(file)
+    token = new.access.tokens.get("edge")
+    assert token.is_edge or token.invitation.for_edges
+
+
+@pytest.mark.parametrize("in_consuls_format", [False, True])
 async def test_an_invitation_with_a_policy_returns_after_a_loss_and_needs_level_5(in_consuls_format: bool) -> None:
     lost, new = Cluster("a"), Cluster("b", level=4)
     lost.policy("web")

@@ -53,7 +53,7 @@ class NodeEndpoints(AclSubject):
 
     def routes(self) -> Sequence[Route]:
         return [
-            Route("GET", "/v1/acl/nodes", "Lists the admitted nodes.", self.list, ACL_READ, ("dc",)),
+            Route("GET", "/v1/acl/nodes", "Lists the admitted nodes and replicas.", self.list, ACL_READ, ("dc", "edge")),
             Route("PUT", "/v1/acl/node/{node}", "Replaces the policies of an admitted node.", self.set_policies, ACL_WRITE, ("dc",),
                   body=NodePoliciesBody, refusals=UNKNOWN_NAME),
             Route("DELETE", "/v1/acl/node/{node}", "Removes an admitted node for good. It does not change the gossip key.", self.remove,
@@ -61,7 +61,8 @@ class NodeEndpoints(AclSubject):
         ]  # fmt: skip
 
     async def list(self, request: Request) -> Answer:
-        return self._json(request, [_record(each) for each in await self._asked(request).admitted_nodes()])
+        found = await self._asked(request).admitted_nodes(only_edges=is_set(request.parameters, "edge"))
+        return self._json(request, [_record(each) for each in found])
 
     async def set_policies(self, request: Request) -> Answer:
         wanted = decode_body(request.body, NodePoliciesBody).policies

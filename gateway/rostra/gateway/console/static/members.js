@@ -25,7 +25,7 @@ export const mayRemoveMember = (page) => mayWrite(page, "acl") && mayWrite(page,
  * The agent of this page could not finish its own removal.
  * @param {import("./app.js").Page} page @param {string} name @returns {import("./actions.js").Way}
  */
-export function memberRemoval(page, name) {
+export function memberRemoval(page, name, { isReplica = false } = {}) {
   const wish = { revokes: false, keepsKey: false };
   const isOwn = name.toLowerCase() === agent.node.toLowerCase();
   /** @type {Promise<Removal> | undefined} */
@@ -34,9 +34,9 @@ export function memberRemoval(page, name) {
     isAllowed: mayRemoveMember(page),
     effect: [h("p", null, t("member.effect")), isOwn && h("p", { class: "notice" }, t("member.own"))],
     options: (update) => [
-      h("p", null, t(wish.keepsKey ? "member.key_kept" : "member.key_effect")),
+      h("p", null, t(isReplica ? "replicas.removal" : wish.keepsKey ? "member.key_kept" : "member.key_effect")),
       field(t("member.revoke"), wish, "revokes", update),
-      field(t("member.keep_key"), wish, "keepsKey", update),
+      !isReplica && field(t("member.keep_key"), wish, "keepsKey", update),
     ],
     command: () =>
       `rostra node remove ${wish.revokes ? "-revoke-invitation " : ""}${wish.keepsKey ? "-keep-gossip-key " : ""}${quoted(name)}`,
@@ -54,7 +54,7 @@ async function removeMember(name, { revokes, keepsKey }) {
   /** @type {Removal} */
   const removal = { name, revokes, found, unrenewed: [] };
   try {
-    if (!keepsKey) removal.secrets = JSON.parse(await write("PUT", `${SECRETS}/gossip-key`));
+    if (!keepsKey && !found.Edge) removal.secrets = JSON.parse(await write("PUT", `${SECRETS}/gossip-key`));
     removal.unrenewed = namesOf((await get("/v1/acl/nodes")).filter((/** @type {any} */ node) => !node.RenewalTime));
   } catch (failure) {
     removal.failure = failure;
@@ -90,7 +90,8 @@ async function showRemoval(removal) {
 }
 
 /** @param {Removal} removal */
-function progress({ secrets, failure }) {
+function progress({ found, secrets, failure }) {
+  if (found.Edge) return t("replicas.removal");
   if (!secrets) return t("member.key_kept") + (failure ? ` (${explain(failure)})` : "");
   const change = secrets.GossipKey;
   if (isOver(change)) return t("member.key_changed", { count: secrets.Nodes });

@@ -2,6 +2,7 @@
 
 import { h } from "../dom.js";
 import { badge, copy, curl, filters, hides, list } from "../parts.js";
+import { replicas } from "../replicas.js";
 import { toNode } from "../routes.js";
 import { since } from "../times.js";
 import { number, t } from "../words.js";
@@ -23,6 +24,7 @@ export default {
     }),
     list(page, COLUMNS, { label: t("nav.nodes"), empty: noMatch(page) }),
     copy(page, t("copy.curl"), curl(`/v1/console/${page.question}`)),
+    replicas(page),
   ],
 };
 

@@ -32,11 +32,12 @@ function view(page, found) {
   const outdated = new Set(holders.filter((each) => each.Kind === "invitation" && each.ChangesLeft < 0).map((each) => each.Name));
   const expires = (/** @type {any} */ each) => (outdated.has(each.ID) ? badge("warning", t("invite.outdated")) : expiry(each));
   const used = (/** @type {any} */ each) => t(each.Uses ? "invite.of" : "invite.of_any", each);
+  const kind = (/** @type {any} */ { Server, Edge }) => t(Server ? "invite.servers" : Edge ? "invite.replicas" : "invite.clients");
   const revocation = (/** @type {any} */ each) => change(t("invite.revoke"), () => revoke(page, each));
   /** @type {import("../parts.js").Column[]} */
   const columns = [
     { title: "ID", class: "tight", cell: ({ ID }) => shortId(ID) },
-    { title: t("invite.for"), class: "name", cell: ({ Server }) => t(Server ? "invite.servers" : "invite.clients") },
+    { title: t("invite.for"), class: "name", cell: kind },
     { title: t("invite.used"), narrow: "under", named: true, cell: used },
     { title: t("access.created"), narrow: false, cell: ({ CreateTime }) => ago(Date.parse(CreateTime)) },
     { title: t("invite.expires"), narrow: "under", named: true, cell: expires },

@@ -4,6 +4,7 @@ import { change, review } from "../dialogs.js";
 import { h } from "../dom.js";
 import { mayRemoveMember, memberRemoval } from "../members.js";
 import { badge, filters } from "../parts.js";
+import { replicaBadge } from "../replicas.js";
 import { toNode } from "../routes.js";
 import { ago } from "../times.js";
 import { hasWords, t } from "../words.js";
@@ -18,10 +19,10 @@ const MARKS = { alive: "passing", failed: "critical", unverified: "warning", lea
 /** @param {Page} page */
 export const machines = (page) => withAnswer(page, "acl", "/v1/acl/nodes", (nodes) => view(page, nodes));
 
-/** Servers come first, then failed clients. @param {Page} page @param {any[]} nodes */
+/** Servers come first, then failed clients; replicas last. @param {Page} page @param {any[]} nodes */
 function view(page, nodes) {
   const text = (page.route.query.get("q") ?? "").toLowerCase();
-  const rank = (/** @type {any} */ node) => (node.Server ? 0 : node.State === "failed" ? 1 : 2);
+  const rank = (/** @type {any} */ node) => (node.Server ? 0 : node.State === "failed" ? 1 : node.Edge ? 3 : 2);
   const found = nodes.filter((node) => `${node.Node} ${node.Address} ${node.State} ${node.InvitationID}`.toLowerCase().includes(text));
   found.sort((one, other) => rank(one) - rank(other));
   return [
@@ -34,14 +35,14 @@ function view(page, nodes) {
 
 /** @param {Page} page @param {any[]} nodes @returns {import("../parts.js").Column[]} */
 function columns(page, nodes) {
-  const state = (/** @type {any} */ { State }) =>
-    badge(MARKS[State] ?? "unknown", hasWords(`machines.${State}`) ? t(`machines.${State}`) : State);
+  const state = (/** @type {any} */ { State, Edge }) =>
+    Edge ? replicaBadge({ State }) : badge(MARKS[State] ?? "unknown", hasWords(`machines.${State}`) ? t(`machines.${State}`) : State);
   const renewed = (/** @type {any} */ { RenewalTime }) => (RenewalTime ? ago(Date.parse(RenewalTime)) : t("state.unknown"));
   const removal = (/** @type {any} */ node) => change(t("act.remove"), () => remove(page, node));
   return [
     { title: t("services.state"), class: "tight", cell: state },
-    { title: t("machines.node"), class: "name", cell: ({ Node }) => h("a", { href: toNode(Node) }, Node) },
-    { title: t("machines.type"), cell: ({ Server }) => t(Server ? "machines.server" : "machines.client") },
+    { title: t("machines.node"), class: "name", cell: ({ Node, Edge }) => (Edge ? Node : h("a", { href: toNode(Node) }, Node)) },
+    { title: t("machines.type"), cell: ({ Server, Edge }) => t(Server ? "machines.server" : Edge ? "machines.replica" : "machines.client") },
     { title: t("machines.address"), narrow: "under", cell: ({ Address }) => Address || t("state.unknown") },
     { title: t("machines.renewed"), narrow: false, cell: renewed },
     { title: t("invite.one"), narrow: false, cell: ({ InvitationID }) => shortId(InvitationID) },
@@ -51,12 +52,12 @@ function columns(page, nodes) {
 }
 
 /** @param {Page} page @param {any} node */
-async function remove(page, { Node: name, State }) {
-  const way = memberRemoval(page, name);
-  const mayRun = !["failed", "left", "absent"].includes(State);
+async function remove(page, { Node: name, State, Edge }) {
+  const way = memberRemoval(page, name, { isReplica: Edge });
+  const mayRun = !["failed", "left", "absent", "silent"].includes(State);
   const done = await review(page, {
     title: t("act.remove_title", { name }),
-    changes: (update) => [h("p", null, t("machines.leaves")), way.effect, way.options?.(update)],
+    changes: (update) => [!Edge && h("p", null, t("machines.leaves")), way.effect, way.options?.(update)],
     command: way.command,
     action: t("act.remove_do", { name }),
     danger: true,
