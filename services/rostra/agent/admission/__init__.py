@@ -12,6 +12,7 @@
 ``office``   answers its requests
 ``renewal``  the loop of a running node; ``gossip_view`` has the servers for it, and ``outcomes`` logs and counts
 ``reporter`` reports to the servers, and stores the secrets that they send; ``report_times`` says when
+``replica_reporter`` does so for a replica of DNS or the gateway
 ``siblings`` and ``catch_up`` are for the processes of a server on several hosts
 ``auto_encrypt`` takes the place of ``reporter`` on a node that is not admitted
 ``environment``  the clock and the way to a port, which tests replace

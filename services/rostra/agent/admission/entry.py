@@ -56,7 +56,9 @@ async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environm
     settings, keys = loaded.settings, NodeKeys(loaded.settings, environment.date)
     admission, folder = settings.admission, keys.folder
     last = folder.papers if admission.is_on else folder.client_authorities if admission.issues else folder.certificate
-    if not settings.writes_admission_files:
+    if settings.roles.is_replica:
+        await _join(settings, keys, read_invitation(admission.invite), environment)
+    elif not settings.writes_admission_files:
         await wait_for_files(settings, last)
     elif not last.exists():
         _refuse_used_folder(settings)
@@ -263,7 +265,7 @@ async def _join(settings: Settings, keys: NodeKeys, invite: Invite, environment:
     folder, public_key = keys.folder, keys.public_key()
     node = settings.identity.node_name
     request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _chosen_secret(settings, folder.token))
-    answer = await Newcomer(settings, invite, environment).admitted(request)
+    answer = await Newcomer(settings, invite, environment).admitted(replace(request, is_edge=settings.roles.is_replica))
     _keep_admission(settings, keys, invite, answer)
 
 
@@ -273,7 +275,8 @@ def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, answer: 
         _inherit(keys, answer.heritage, invite.datacenter)
     else:
         keys.keep_certificate(answer.certificate, answer.authority)
-        keys.keep_gossip_keys(answer.gossip_keys, is_server=False)
+        if not settings.roles.is_replica:
+            keys.keep_gossip_keys(answer.gossip_keys, is_server=False)
     papers = Papers(
         node=settings.identity.node_name,
         datacenter=invite.datacenter,
@@ -288,7 +291,9 @@ def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, answer: 
     )
     folder.write_papers(papers)
     folder.token.unlink()
-    log.info("admitted to the cluster", extra={"as": "server" if papers.is_server else "client"})
+    log.info(
+        "admitted to the cluster", extra={"as": "server" if papers.is_server else "replica" if settings.roles.is_replica else "client"}
+    )
 
 
 def _new_secret(settings: Settings) -> str:

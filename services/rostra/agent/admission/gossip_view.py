@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 from rostra.agent.admission.keys import LOOK_S
 from rostra.common.model.admission import Issuer, issuer_of
@@ -20,6 +21,8 @@ class GossipView:
         """The names of servers and clients."""
         self.changed = asyncio.Event()
         """Set when a server has changed. The reader clears it."""
+        self.is_lost = False
+        """The watch has ended, and no new one has named the members yet."""
         self._datacenter = datacenter
 
     @property
@@ -40,15 +43,17 @@ class GossipView:
     async def follow(self, gossip: GossipClient) -> None:
         """Runs until cancelled."""
         while True:
-            try:
+            with suppress(RostraError):  # gossip starts or stops, or its process is out of reach
                 async for event in gossip.watch_members():
                     self.see(event)
-            except RostraError:
-                pass  # gossip runs in this process, so it starts or stops
+            if self.servers and not self.is_lost:
+                self.changed.set()
+            self.is_lost = True
             await asyncio.sleep(LOOK_S)
 
     def see(self, event: MemberEvent) -> None:
         if isinstance(event, Members):
+            self.is_lost = False
             self.members = {each.name for each in event.members}
             self.servers = {each.name: each for each in event.members if is_server(each.tags, self._datacenter)}
             self.changed.set()

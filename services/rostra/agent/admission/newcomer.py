@@ -141,6 +141,8 @@ class Newcomer:
             raise OtherAuthority(f"{address} is a server of another cluster, or {outdated}")
         if answer.is_new:
             raise Unavailable(f"{address}: its cluster has not begun yet")
+        if self._settings.roles.is_replica and not answer.knows_edges:
+            raise Unavailable(f"{address}: replicas need version 0.6 on all servers")
         return authority.decode()
 
     def _end_if_hopeless(self, failure: NoAnswer) -> None:

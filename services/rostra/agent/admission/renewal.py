@@ -14,6 +14,7 @@ from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import LOOK_S
 from rostra.agent.admission.one_folder import only_writer
+from rostra.agent.admission.replica_reporter import ReplicaReporter
 from rostra.agent.admission.reporter import REFUSED, Reporter
 from rostra.agent.admission.siblings import Siblings
 from rostra.agent.config import Settings
@@ -62,7 +63,8 @@ class Renewal(Part):
         self._writer: Reporter | AutoEncrypt | None = None
         """Writes the files. None: another process does."""
         if gossip is not None and settings.admission.is_on:
-            self._writer = Reporter(settings, identity, self._own, gossip, self._view, self._follow_files, open_log, environment, siblings)
+            reporter = ReplicaReporter if settings.roles.is_replica else Reporter
+            self._writer = reporter(settings, identity, self._own, gossip, self._view, self._follow_files, open_log, environment, siblings)
         elif gossip is not None:
             self._writer = AutoEncrypt(settings, identity, self._own, token, self._view, self._follow_files, environment)
 

@@ -107,7 +107,7 @@ class Reporter:
         """Does what is due. Returns whether a report is wanted, now or soon."""
         await self.keep_files()
         view, times = self._view, self._times
-        times.members = 0 if self._identity.server else len(view.members)
+        times.members = len(view.members) if self._gives_way() else 0
         times.see_living({each.name for each in view.living}, _now())
         times.see_servers(len(view.living), view.failed)
         times.is_owed |= self._is_unconfirmed and not self._siblings.are_behind(self._epoch)
@@ -131,6 +131,10 @@ class Reporter:
         """Reports now, and again to confirm each new epoch. A failure is logged if it lasts."""
         while await self._attempt():
             pass
+
+    def _gives_way(self) -> bool:
+        """Whether this node spreads its reports by the size of the cluster."""
+        return not self._identity.server
 
     def _has_need(self) -> bool:
         if self._is_apart and self._siblings.lack_gossip:
@@ -303,7 +307,7 @@ class Reporter:
         self._load()
         if not answer.epoch:
             return
-        if not self._is_apart:
+        if "gossip" in self._settings.roles.run:
             keys = answer.heritage.gossip_keys if answer.heritage is not None else answer.gossip_keys
             self._must_join |= keys != self._keys.gossip_keys()
             await self._gossip.set_keys(keys)

@@ -40,10 +40,14 @@ async def first_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[
 async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> list[str]:
     """The ``known`` admission ports, and then those of the hosts of ``-join`` and ``-retry-join``, each once. Each call resolves the names
     and runs the look-ups again, and leaves out those that fail. The entries to join name gossip ports, so this node's own
-    ``ports.admission`` is taken instead."""
+    ``ports.admission`` is taken instead. The hosts of a replica's ``-servers`` come first: it is admitted at each start, also when the
+    servers that its invitation names are long gone."""
     port = settings.ports.admission
-    first, joined = await asyncio.gather(_all_of(known, port), _all_of((*settings.join.start_join, *settings.join.retry_join), port))
-    return list(dict.fromkeys([*map(str, first), *(host_port(each.host, port) for each in joined)]))
+    groups = (settings.roles.servers, known, (*settings.join.start_join, *settings.join.retry_join))
+    servers, first, joined = await asyncio.gather(*(_all_of(entries, port) for entries in groups))
+    ports = sorted({each.port for each in first}) or [port]
+    named = [host_port(each.host, number) for each in servers for number in ports]
+    return list(dict.fromkeys([*named, *map(str, first), *(host_port(each.host, port) for each in joined)]))
 
 
 async def own_ports(settings: Settings) -> list[str]:

@@ -89,7 +89,8 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     extra: dict[str, Value] = {"admission.is_on": True, f"{AGENTS}.renews_itself": True}
     ports = invite.addresses if invite is not None else ()
     if papers is None:
-        if invite is not None and not (invite.addresses or values["retry_join"] or values["start_join"] or values["bootstrap_expect"] == 1):
+        has_addresses = values["retry_join"] or values["start_join"] or values["servers"]
+        if invite is not None and not (invite.addresses or has_addresses or values["bootstrap_expect"] == 1):
             diagnostics.problem(merged.origin(asked[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
         return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"], ports=ports)
     extra["join.retry_join"] = (*papers.servers, *(_hosts_to_join(invite) if invite is not None else ()))
@@ -152,6 +153,9 @@ def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, 
     except (OSError, RostraError) as error:
         if papers is None:
             diagnostics.problem(merged.origin(path), f"{error.filename}: {error.strerror}" if isinstance(error, OSError) else str(error))
+        return None
+    if papers is None and invite.for_servers and merged.values["servers"]:
+        diagnostics.problem(merged.origin(path), "this invitation is for servers: rostra invite -edge makes one for replicas")
         return None
     if papers is None:
         merged.derive("invite", text, merged.origins[path])

@@ -576,4 +576,4 @@ class Settings(Group, frozen=True):
     @property
     def writes_admission_files(self) -> bool:
         """Whether this process of a node writes them. Otherwise it follows the one with gossip."""
-        return "gossip" in self.roles.run or self.admission.is_apart
+        return "gossip" in self.roles.run or self.admission.is_apart or self.roles.is_replica
