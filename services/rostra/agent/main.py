@@ -41,7 +41,6 @@ from rostra.agent.signals import hold_signals, ignore_signals, on_signals
 from rostra.agent.supervision import Manager, SupervisionPart
 from rostra.agent.vitals import Vitals
 from rostra.agent.workers import end_with_parent
-from rostra.common.access.modes import enforces
 from rostra.common.model.identity import Identity
 from rostra.common.process_limits import set_agent_limits, shared_opener
 from rostra.common.role_clients.gossip import GossipClient
@@ -50,11 +49,10 @@ from rostra.common.shared_folder import is_in_consuls
 from rostra.common.telemetry import logs
 from rostra.common.telemetry.report import log_metrics
 from rostra.common.tracing.export import exporting
-from rostra.errors import ConfigError, PermissionDenied, RostraError
+from rostra.errors import ConfigError, RostraError
 
 log = logging.getLogger("rostra.agent")
 
-IDENTITY_RETRY_S: Final = 0.25
 DNS_KEYS: Final = ("dns_config.", "recursors")
 GATEWAY_KEYS: Final = ("limits.", "http_config.", "ui_config.")
 RATE_KEYS: Final = ("limits.rpc_", "limits.request_limits.", "limits.kv_max_value_size")
@@ -99,7 +97,9 @@ def main(argv: Sequence[str], role: str | None) -> int:
                 runner.run(enter(loaded, outside_log(loaded.settings)))
                 manager.starting()
                 loaded = load(argv, os.environ, role=role)
-            return runner.run(_Agent(loaded, argv, role, manager).run())
+            agent = _Agent(loaded, argv, role, manager)
+            code = runner.run(agent.run())
+        return _start_again(argv, role, manager) if agent.starts_again else code
     except ConfigError as error:
         for problem in error.problems:
             print(f"rostra: {problem}", file=sys.stderr)
@@ -114,17 +114,12 @@ def main(argv: Sequence[str], role: str | None) -> int:
     return EXIT_FAILED
 
 
-async def _gossip_enforces(gossip: GossipClient, node: str) -> bool:
-    """Whether the gossip role of the node, in another process, enforces access control. Retries until it answers."""
-    while True:
-        try:
-            members, _ = await gossip.list_members()
-        except PermissionDenied:
-            return True
-        except RostraError:
-            await asyncio.sleep(IDENTITY_RETRY_S)
-        else:
-            return any(member.name == node and enforces(member.tags) for member in members)
+def _start_again(argv: Sequence[str], role: str | None, manager: Manager) -> int:
+    """Replaces the process with a new one. A service manager has been told of the stop, so it gets a failure, and starts the new one."""
+    if not manager.listens:
+        hold_signals()  # the new program would inherit that they are ignored
+        os.execv(sys.executable, [sys.executable, "-P", "-m", "rostra.cli", role or "agent", *argv])  # noqa: S606
+    return EXIT_FAILED
 
 
 class _Agent:
@@ -133,7 +128,10 @@ class _Agent:
     _control: Control
 
     def __init__(self, loaded: Loaded, argv: Sequence[str], role: str | None, manager: Manager) -> None:
+        self.starts_again = False
+        """The process has run without gossip, under an identity that is not the node's."""
         self._loaded = loaded
+        self._is_stopped = False
         self._argv = argv
         self._role = role
         self._tasks: set[asyncio.Future[None]] = set()
@@ -144,6 +142,7 @@ class _Agent:
     async def run(self) -> int:
         from rostra.agent.assembly import Assembly
         from rostra.agent.compose.composition import compose
+        from rostra.agent.compose.node import layout_parts
         from rostra.agent.tls.certificates import ProcessCertificates
         from rostra.agent.tls.credentials import restrict_grpc
         from rostra.agent.tls.expiry_watch import ExpiryWatch
@@ -163,11 +162,16 @@ class _Agent:
         gossip = GossipClient(wiring.channel("gossip"))
         has_remote_gossip = not wiring.is_here("gossip") and wiring.addresses("gossip")
         if has_remote_gossip:
+            from rostra.agent.node.identity import NodeIdentity
+
             self._manager.waiting("gossip")
-        identity = await self._fetch_identity(gossip) if has_remote_gossip else self._decide_identity(folder)
+            told = NodeIdentity(self._loaded, wiring, folder.path if folder is not None else None)
+            facts = await told.find(lambda: self._decide_identity(None))
+            identity, node_enforces = facts.identity, facts.enforces
+        else:
+            told, identity, node_enforces = None, self._decide_identity(folder), False
         if has_remote_gossip and not identity.server and "upstreams.catalog" not in self._loaded.given:
             settings = wiring.use_servers()
-        node_enforces = bool(has_remote_gossip) and not settings.acl.enabled and await _gossip_enforces(gossip, identity.name)
         self._manager.starting()
         consensus = None
         if identity.server and wiring.reaches("consensus"):
@@ -186,7 +190,10 @@ class _Agent:
         )
         assembly = Assembly(settings, identity, wiring, control, folder, node_enforces)
         parts, doors = compose(assembly)
-        parts = [*parts, Vitals(assembly.measures)]
+        parts = [*layout_parts(assembly, self._loaded.given), *parts, Vitals(assembly.measures)]
+        if told is not None:
+            told.follow(assembly)
+            parts = [*parts, told]
         etcd = assembly.etcd_files
         if certificates.all or (etcd and etcd.lifetimes):
             tags = gossip if wiring.reaches("gossip") else None
@@ -216,6 +223,7 @@ class _Agent:
                 return await process.run(on_started=control.node.own.started.set)
         finally:
             await wiring.close()
+            self.starts_again = told is not None and told.has_changed and not self._is_stopped
             self._remove_pid_file()
             ignore_signals()
             log.info("stopped")
@@ -239,39 +247,18 @@ class _Agent:
             server=settings.server.enabled,
         )
 
-    async def _fetch_identity(self, gossip: GossipClient) -> Identity:
-        """Gets the identity of the node from gossip in another process, and retries until it answers. Raises ``RostraError`` if the
-        configuration names a different node."""
-        has_logged = False
-        while True:
-            try:
-                identity = (await gossip.get_status(1.0)).identity
-                break
-            except RostraError as error:
-                if not has_logged:
-                    log.info("waiting for gossip", extra={"at": ", ".join(self._loaded.settings.roles.gossip), "reason": error})
-                    has_logged = True
-                await asyncio.sleep(IDENTITY_RETRY_S)
-        configured = self._loaded.settings.identity
-        for key, mine, theirs in (
-            ("node_name", configured.node_name, identity.name),
-            ("node_id", configured.node_id, identity.id),
-            ("datacenter", configured.datacenter, identity.datacenter),
-        ):
-            if key in self._loaded.given and mine.lower() != theirs.lower():
-                raise RostraError(f"{key} is configured as {mine!r}, but gossip reports {theirs!r} for this node")
-        return identity
-
     def _listen_to_signals(self, control: Control) -> None:
         join = self._loaded.settings.join
         kubernetes = self._loaded.settings.kubernetes
         is_agent = self._role is None
 
         async def stop() -> None:
+            self._is_stopped = True
             self._manager.stopping()
             await control.stop()
 
         async def leave() -> None:
+            self._is_stopped = True
             self._manager.stopping()
             await control.leave(is_for_all=False)
 

@@ -69,8 +69,8 @@ def _found(sight: Sight, subject: str, own: Sequence[Trouble], others: Sequence[
         return None
     sentences = []
     for name, kind in kinds.items():
-        sentences.append(f"{_names(node for each, node in reports if each.kind == name)}: {kind.text}")
-        if about := _names(each.about for each, _ in reports if each.kind == name and each.about and sight.may_see(each.about)):
+        sentences.append(f"{some_names(node for each, node in reports if each.kind == name)}: {kind.text}")
+        if about := some_names(each.about for each, _ in reports if each.kind == name and each.about and sight.may_see(each.about)):
             sentences.append(f"It concerns {about}.")
         sentences += [each.details for each in own if each.kind == name and each.details and (not each.about or sight.may_see(each.about))]
     is_critical = any(kinds[each.kind].is_critical for each in own if each.kind in kinds)
@@ -78,6 +78,7 @@ def _found(sight: Sight, subject: str, own: Sequence[Trouble], others: Sequence[
     return Verdict(State.CRITICAL if is_critical else State.WARNING, " ".join(sentences), advice)
 
 
-def _names(nodes: Iterable[str]) -> str:
+def some_names(nodes: Iterable[str]) -> str:
+    """The first names, and the number of the others."""
     names = sorted(set(nodes))
     return ", ".join(names[:MOST_NAMES]) + (f" and {len(names) - MOST_NAMES:,} more" if len(names) > MOST_NAMES else "")

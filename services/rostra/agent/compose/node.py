@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Collection
 
 from rostra.agent.assembly import Assembly
+from rostra.agent.config.roles import CLIENT_ROLES
+from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.node.link import Link
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
+from rostra.agent.process import Role
 from rostra.agent.workers import WORKER_VARIABLE
 from rostra.v1 import processes_pb2_grpc
 
@@ -32,3 +36,24 @@ def build_node(assembly: Assembly) -> None:
         part = Link(own, wiring.channel("gossip"))
     assembly.control.node = Node(own, part.processes, wiring.channel("gossip"))
     assembly.parts.append(part)
+
+
+def layout_parts(assembly: Assembly, given: Collection[str]) -> list[Role]:
+    """Returns the parts that check the ways between this process and others. Call it after the roles are built, and start the parts
+    before them. ``given`` has the configured keys."""
+    settings, wiring = assembly.settings, assembly.wiring
+    parts: list[Role] = []
+    if wiring.is_here("consensus") and settings.ports.server > 0 and not settings.dev:
+        from rostra.agent.node.announced_port import AnnouncedPort
+
+        parts.append(port := AnnouncedPort(assembly))
+        assembly.measures["unreachable"] = port.lag
+    if wiring.is_here("consensus") and not wiring.is_here("local") and assembly.path is not None and not settings.etcd.is_on:
+        from rostra.agent.node.log_disk import LogDisk
+
+        parts.append(LogDisk(assembly.control.node.own, assembly.path))
+    if wiring.reaches("gossip") and not all(map(wiring.is_here, ALL_ROLES if assembly.identity.server else CLIENT_ROLES)):
+        from rostra.agent.node.layout import Layout
+
+        parts.append(Layout(assembly, given))
+    return parts

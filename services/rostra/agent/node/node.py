@@ -18,7 +18,7 @@ from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import ANSWER_S, SHORT_S
 from rostra.agent.node.roster import troubles_of
 from rostra.common.access.levels import Level, Resource
-from rostra.common.model.processes import NodeProcess, ProcessState
+from rostra.common.model.processes import Disk, NodeProcess, ProcessState
 from rostra.common.role_clients.calls import messages_of
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.telemetry.consul_names import OtherMetrics
@@ -70,6 +70,7 @@ class Node:
                 each.pid,
                 each.reason,
                 troubles_of(each),
+                _disk(each.disk) if each.HasField("disk") else None,
             )
             for each in self.listed()
         ]
@@ -163,6 +164,10 @@ class Node:
 
     def _all_missed(self, error: RostraError) -> dict[str, str]:
         return {each.name: why_not_reached(error) for each in self.listed() if each.id != self.own.id}
+
+
+def _disk(disk: processes_pb2.ProcessDisk) -> Disk:
+    return Disk(disk.path, disk.total_bytes, disk.free_bytes, disk.total_inodes, disk.free_inodes)
 
 
 class NodeServicer(processes_pb2_grpc.NodeServiceServicer):

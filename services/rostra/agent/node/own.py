@@ -21,7 +21,7 @@ from rostra.common.telemetry import troubles
 from rostra.common.telemetry.logs import LEVELS, tapped
 from rostra.errors import BadRequest, RostraError, Unsupported
 from rostra.v1.agent_pb2 import ReloadResponse, StatGroup, StreamLogsRequest, StreamLogsResponse
-from rostra.v1.processes_pb2 import NodeProcess, OrderOutcome, ProcessOrder
+from rostra.v1.processes_pb2 import NodeProcess, OrderOutcome, ProcessDisk, ProcessOrder
 from rostra.version import VERSION
 
 if TYPE_CHECKING:
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 LAST_ANSWER_S: Final = 0.1
 """Time for the answer to the request that ends the process."""
+MAX_REASON_CHARACTERS: Final = 300
 LINES_AT_ONCE: Final = 16
 LINE_CHARACTERS: Final = 15_000
 """A longer log line is cut, so that a message stays below the limit of a door."""
@@ -62,6 +63,9 @@ class OwnProcess:
         """Set in a process that fetches the secrets for its own folder."""
         self.needs_local = bool(settings.admission.node_key)
         """Whether the node misses the role local before it has ever run. Without it, the servers do not believe this member."""
+        self.waits_for = ""
+        """Why the process is of no use yet, although its roles are ready."""
+        self.disk: ProcessDisk | None = None
         self._run = settings.roles.run
         self._address = settings.roles.grpc_addr or door or _address_for_clients(settings)
         self._addresses = settings.addresses
@@ -72,6 +76,7 @@ class OwnProcess:
     def describe(self) -> NodeProcess:
         waiting = [part.name for part in self._control.roles if part.name in self._run and not part.ready] if self.started.is_set() else []
         reason = f"not ready: {', '.join(waiting)}" if waiting else "" if self.started.is_set() else "it starts"
+        reason = "; ".join(filter(None, (reason, self.waits_for[:MAX_REASON_CHARACTERS])))
         process = NodeProcess(
             id=self.id,
             name=self.roles[0],
@@ -86,6 +91,7 @@ class OwnProcess:
             secrets_epoch=self.secrets_epoch() if self.secrets_epoch is not None else 0,
             has_started=self.started.is_set(),
             shared_metrics_address=self.shared_metrics_address,
+            disk=self.disk,
             advertise_address=self._addresses.advertise,
             advertise_wan_address=self._addresses.advertise_wan,
         )

@@ -268,16 +268,20 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 await self._announce_in(pool)
 
     async def _announce_in(self, pool: str) -> None:
-        needed = self.first_tags[pool]
-        tags = dict(needed)
-        if pool == LAN and (troubles := trouble_tag(each for process in self._roster.processes for each in troubles_of(process))):
-            tags[TROUBLE_TAG] = troubles
-        if tags == self._announced[pool]:
-            return
-        try:
-            await self._gossip.set_tags(tags, _OWN_TAGS, pool)
-        except BadRequest:  # the tags are too long together, and the servers depend on those for roles and hosts
-            await self._gossip.set_tags(needed, _OWN_TAGS, pool)
+        """Leaves out troubles while the tags are too long together: the servers depend on the tags for roles and hosts."""
+        troubles = [each for process in self._roster.processes for each in troubles_of(process)] if pool == LAN else []
+        value = trouble_tag(troubles)
+        while True:
+            tags = self.first_tags[pool] | ({TROUBLE_TAG: value} if value else {})
+            if tags == self._announced[pool]:
+                return
+            try:
+                await self._gossip.set_tags(tags, _OWN_TAGS, pool)
+                break
+            except BadRequest:
+                if not value:
+                    raise
+                value = trouble_tag(troubles, len(value) - 1)
         announced, self._announced[pool] = self._announced[pool], tags
         if DOWN_TAG in tags and tags[DOWN_TAG] != announced.get(DOWN_TAG):
             log.warning("this node lacks a role: the servers are told", extra={"roles": tags[DOWN_TAG]})

@@ -64,6 +64,14 @@ class ServersByGossip(Part):
         """Returns the servers that have not left, in order of address."""
         return sorted(server_address(server) for server in self._servers.values() if may_belong_to(server.tags, self._cluster))
 
+    def living(self) -> tuple[Member, ...]:
+        """Returns the servers that are candidates, for ``recall`` in a later run."""
+        return tuple(server for server in self._servers.values() if server_address(server) in self._upstreams)
+
+    def recall(self, servers: Sequence[Member]) -> None:
+        """Uses these servers until gossip shows any."""
+        self._take(Members(servers, settled=False))
+
     def population(self) -> int:
         """Returns the number of live agents in the datacenter, including this one."""
         return len(self._agents)

@@ -113,7 +113,10 @@ def _against_gossip(server: Member | None, seen: Observation) -> str:
         return reason
     if "catalog" in down_roles(server.tags):
         return "its catalog does not run"
-    return "it does not store or apply entries" if any(each.kind == "not_applying" for each in troubles_in(server.tags)) else ""
+    kinds = {each.kind for each in troubles_in(server.tags)}
+    if "not_applying" in kinds:
+        return "it does not store or apply entries"
+    return "a read through its announced port fails" if "unreachable" in kinds else ""
 
 
 def _against_raft(member: RaftMember, contact_ms: int | None, past: _Past, seen: Observation, settings: AutopilotConfiguration) -> str:

@@ -31,6 +31,16 @@ class ProcessState(enum.Enum):
         return self in (ProcessState.RUNNING, ProcessState.WAITING)
 
 
+class Disk(Struct, frozen=True):
+    """The file system of a data folder. A total of 0 is not known."""
+
+    path: str
+    total_bytes: int
+    free_bytes: int
+    total_inodes: int
+    free_inodes: int
+
+
 class NodeProcess(Struct, frozen=True):
     """One process. ``name`` is its first role, with a number if several processes have it: ``dns``, ``dns-2``. ``reason`` explains every
     state but ``RUNNING``. What is not known is empty."""
@@ -44,6 +54,8 @@ class NodeProcess(Struct, frozen=True):
     pid: int = 0
     reason: str = ""
     troubles: tuple[Trouble, ...] = ()
+    disk: Disk | None = None
+    """The disk of the log, if this process has it and lacks the role local."""
 
 
 def down_roles(tags: Mapping[str, str]) -> Collection[str]:

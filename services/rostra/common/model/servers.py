@@ -60,6 +60,11 @@ def server_address(member: Member) -> str:
     return host_port(host_in(member, SERVER_HOST_TAG), member.tags["port"])
 
 
+def reads_host_tags(tags: Mapping[str, str]) -> bool:
+    """Whether the version of an agent finds the ports of a server at other hosts than that of its gossip."""
+    return not tags.get("build", "").startswith(("0.1.", "0.2.", "0.3.", "0.4.", "0.5."))
+
+
 def is_server(tags: Mapping[str, str], datacenter: str) -> bool:
     """Whether a member with these tags is a rostra server of that datacenter."""
     return tags.get(ROLE_TAG) == SERVER_ROLE and tags.get("dc") == datacenter and tags.get("port", "").isdecimal()

@@ -58,6 +58,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         "A port that a process of the node has opened can no longer be reached.",
         "Restart that process. If it shares the network of another container, restart it after that one.",
     ),
+    "unreachable": Kind(
+        "network",
+        True,
+        "A read through the port that the server announces fails, so other nodes cannot use this server.",
+        "Check -advertise and -catalog of the process with consensus. Its log, and rostra status on that server, have the error.",
+    ),
     "name_taken": Kind(
         "identity",
         True,
@@ -224,14 +230,14 @@ class Trouble(Struct, frozen=True, order=True):
     details: str = ""
 
 
-def trouble_tag(troubles: Iterable[Trouble]) -> str:
-    """The value of the tag. If it would be too long, it has only the kinds, as many as fit, the critical ones first."""
+def trouble_tag(troubles: Iterable[Trouble], room: int = MAX_TAG_CHARACTERS) -> str:
+    """The value of the tag. If it would be longer than ``room``, it has only the kinds, as many as fit, the critical ones first."""
     found = sorted({(each.kind, each.about) for each in troubles if each.kind not in _NOT_GOSSIPED})
     value = ",".join(f"{kind}:{quote(about, safe='')}" if about else kind for kind, about in found)
-    if len(value) <= MAX_TAG_CHARACTERS:
+    if len(value) <= room:
         return value
     kinds = sorted({kind for kind, _ in found}, key=lambda kind: (not (kind in KINDS and KINDS[kind].is_critical), kind))
-    while len(",".join(kinds)) > MAX_TAG_CHARACTERS:
+    while len(",".join(kinds)) > room:
         kinds.pop()
     return ",".join(kinds)
 

@@ -27,6 +27,7 @@ _ERROR: Final = 2
 _DONE: Final = 3
 _CLOSED_FIRST: Final = 1 << 4 | 1 << 5 | 1 << 6 | 1 << 11
 """FIN-WAIT-1, FIN-WAIT-2, TIME-WAIT, CLOSING."""
+_ESTABLISHED: Final = 1 << 1
 
 _ANSWER_BYTES: Final = 64 * 1024
 _TIMEOUT_S: Final = 2.0
@@ -43,13 +44,22 @@ def find_closed_connections(port: int, host: str = "") -> set[ClosedConnection]:
     """The connections to this local TCP port that this side closed first, as far as the system remembers them. ``host`` is the IP address
     of the listener: connections to another local address belong to another process. Blocks for some milliseconds. Raises ``OSError`` if the
     system does not support the query: other systems than Linux, and some sandboxes."""
+    return _find(port, host, _CLOSED_FIRST)
+
+
+def has_open_connections(port: int, host: str) -> bool:
+    """Whether any peer is connected to this local TCP port. Blocks and fails as ``find_closed_connections``."""
+    return bool(_find(port, host, _ESTABLISHED))
+
+
+def _find(port: int, host: str, states: int) -> set[ClosedConnection]:
     own = ip_address(host.partition("%")[0] or "::")
     here = "" if own.is_unspecified else str(own)
     with socket.socket(_netlink(), socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as asking:
         asking.settimeout(_TIMEOUT_S)
         found: set[ClosedConnection] = set()
         for family in (socket.AF_INET, socket.AF_INET6):
-            asking.send(_request(family, port))
+            asking.send(_request(family, port, states))
             while _read(asking.recv(_ANSWER_BYTES), found, here):
                 pass
     return found
@@ -62,7 +72,7 @@ def _netlink() -> int:
     return family
 
 
-def _request(family: int, port: int) -> bytes:
+def _request(family: int, port: int, states: int) -> bytes:
     here, nowhere = socket.htons(port), bytes(16)
     return _REQUEST.pack(
         _REQUEST.size,
@@ -73,7 +83,7 @@ def _request(family: int, port: int) -> bytes:
         family,
         socket.IPPROTO_TCP,
         0,
-        _CLOSED_FIRST,
+        states,
         here,
         0,
         nowhere,

@@ -1,0 +1,38 @@
+"""The verdicts about servers whose processes have hosts or folders of their own. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from rostra.common.model.admission import ADMISSION_HOST_TAG
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.processes import NodeProcess
+from rostra.common.model.servers import SERVER_HOST_TAG, is_rostra_agent, is_server, reads_host_tags
+from rostra.gateway.console.troubles import some_names
+from rostra.gateway.console.verdicts import State, Verdict, merged, of_disk, unanswered
+
+
+def of_older_agents(members: Sequence[Member], datacenter: str) -> Verdict | None:
+    """Names the agents that look for a split server at the wrong address. None if there are none."""
+    agents = [each for each in members if each.status is MemberStatus.ALIVE and is_rostra_agent(each.tags, datacenter)]
+    split = [each.name for each in agents if is_server(each.tags, datacenter) and each.tags.keys() & {SERVER_HOST_TAG, ADMISSION_HOST_TAG}]
+    older = [each.name for each in agents if not reads_host_tags(each.tags)]
+    if not (split and older):
+        return None
+    text = f"Servers on several hosts: {some_names(split)}. Agents before version 0.6 cannot use them: {some_names(older)}."
+    return Verdict(State.WARNING, text, "Upgrade these agents.")
+
+
+def of_disks(of_local: Mapping[str, Any] | None, processes: Sequence[NodeProcess]) -> Verdict:
+    """Judges the disk of the log, and that of the role local, which is the one of ``/v1/agent/host``."""
+    consensus = next((each for each in processes if "consensus" in each.roles), None)
+    if consensus is None or (disk := consensus.disk) is None:
+        return of_disk(of_local)
+    hosts = {each.host for each in processes if "local" in each.roles}
+    if of_local and (of_local["path"], of_local["total"], hosts) == (disk.path, disk.total_bytes, {consensus.host}):
+        return of_disk(of_local)
+    if not consensus.state.is_up:
+        return merged(unanswered("consensus does not report the disk of the log"), of_disk(of_local))
+    sizes = {"total": disk.total_bytes, "free": disk.free_bytes, "inodesTotal": disk.total_inodes, "inodesFree": disk.free_inodes}
+    return merged(of_disk({"path": f"the log in {disk.path} on {consensus.host}", **sizes}), of_disk(of_local))

@@ -1,0 +1,184 @@
+"""A server reads through its announced port, as another node would (docs/design/split-servers.md#a-read-through-the-announced-port)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from typing import Final
+
+import grpc
+from grpc import aio
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.config.addresses.machine import is_unspecified
+from rostra.agent.config.network import announced_host
+from rostra.common.beats import next_beat
+from rostra.common.listening import UNIX
+from rostra.common.model.addresses import host_port, same_host
+from rostra.common.model.lag import Lag
+from rostra.common.model.members import MemberStatus
+from rostra.common.model.processes import ProcessState
+from rostra.common.model.servers import is_server, reads_host_tags, server_address
+from rostra.common.part import Part
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.rpc.closed_connections import has_open_connections
+from rostra.errors import FOR_CLIENTS, RostraError
+from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
+from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+
+READ_S: Final = 6.0
+"""Interval of the reads while they succeed: every third round of housekeeping."""
+AGAIN_S: Final = 0.5
+ANSWER_S: Final = 3.0
+FORWARDING_S: Final = 5.0
+"""A port at the address of gossip may be forwarded to this process. That must work so long after the start."""
+
+
+class AnnouncedPort(Part):
+    """A part of the process with consensus. It must start before the link: gossip announces the host as soon as it is reported."""
+
+    name = "announced port"
+
+    def __init__(self, assembly: Assembly) -> None:
+        assert assembly.engine is not None
+        self._assembly = assembly
+        self._engine = assembly.engine
+        self._settings = assembly.settings
+        self._identity = assembly.identity
+        self._gossip = assembly.gossip()
+        self._host = announced_host(self._settings, self._identity)
+        self._own_address = host_port(self._host, self._settings.ports.server)
+        self._announced = self._own_address
+        self._channels: dict[str, aio.Channel] = {}
+        self._lag: Lag | None = None
+        self._has_read = False
+        self._is_apart = not _listens_at(self._settings.addresses.bind, self._identity.address)
+        """Whether this process cannot be reached at the address of gossip, unless the port is forwarded."""
+        has_far_gossip = any(not each.startswith(UNIX) for each in self._settings.roles.gossip)
+        self._lacks_advertise = self._is_apart and has_far_gossip and not self._settings.addresses.advertise
+
+    def lag(self) -> Lag | None:
+        """Since when reads have failed, for ``rostra.agent.vitals``."""
+        return self._lag
+
+    async def start(self) -> None:
+        await self._refuse_older_servers()
+
+    async def run(self) -> None:
+        clock = asyncio.get_running_loop().time
+        began = clock()
+        while True:
+            await self._refuse_older_servers()
+            await self._follow_gossip()
+            fault = await self._fault()
+            if fault and clock() - began >= FORWARDING_S:
+                self._refuse_address_of_gossip(fault)
+            self._has_read |= not fault
+            if fault and self._is_catalog_expected():
+                self._lag = Lag(clock() if self._lag is None else self._lag.since, f"{fault}.")
+            else:
+                self._lag = None
+            is_waiting = self._lag is not None and not self._has_read
+            self._assembly.control.node.own.waits_for = f"no read through its announced port has succeeded. {fault}" if is_waiting else ""
+            await next_beat(AGAIN_S if fault or self._is_moving() else READ_S)
+
+    async def stop(self) -> None:
+        while self._channels:
+            await self._channels.popitem()[1].close()
+
+    async def _follow_gossip(self) -> None:
+        """Takes the address that the other nodes see. While gossip is down, they keep the last one."""
+        with contextlib.suppress(RostraError):
+            members, _ = await self._gossip.list_members(timeout_s=ANSWER_S, name=self._identity.name)
+            for member in members:
+                if member.name == self._identity.name and is_server(member.tags, self._identity.datacenter):
+                    self._announced = server_address(member)
+
+    async def _fault(self) -> str:
+        """Reads once. Returns why that has failed, with the flag to check; empty after a success."""
+        wiring, address = self._assembly.wiring, self._announced
+        if not self._identity.server:
+            return "Gossip announces this node as a client: give it -server"
+        if address not in self._channels:
+            await self.stop()
+            self._channels[address] = wiring.connector.connect(address)
+        if not (error := await _error_of_read(self._channels[address])):
+            return ""
+        if self._channels[address].get_state() is not grpc.ChannelConnectivity.READY and not await self._do_others_connect():
+            if address.rpartition(":")[2] != str(self._settings.ports.server):
+                return f"{error}: give gossip and consensus the same -server-port"
+            return f"{error}: {'give consensus -advertise with its own address' if self._lacks_advertise else 'check -advertise and -bind'}"
+        if of_catalog := await _error_of_read(wiring.channel("catalog")):
+            return f"{address} reaches no catalog ({of_catalog}): check -catalog of consensus, and -grpc-addr of the catalog"
+        return f"{address}: {error}" if self._channels[address].get_state() is grpc.ChannelConnectivity.READY else ""
+
+    async def _do_others_connect(self) -> bool:
+        """Behind NAT, a machine often cannot reach its own outer address. The connections of others then show that the port works."""
+        bind = self._settings.addresses.bind
+        if self._lacks_advertise or _listens_at(bind, self._host):
+            return False
+        try:
+            return await asyncio.to_thread(has_open_connections, self._settings.ports.server, bind)
+        except OSError:
+            return False
+
+    def _is_catalog_expected(self) -> bool:
+        """False while the list of processes says that no catalog runs. That list then names the cause."""
+        catalogs = [each for each in self._assembly.control.node.listed() if "catalog" in each.roles]
+        ended = (ProcessState.DOWN.value, ProcessState.STOPPED.value)
+        return not catalogs or any(each.has_started and each.state not in ended for each in catalogs)
+
+    def _is_moving(self) -> bool:
+        """Whether this process has a host of its own, at which the cluster does not know it yet."""
+        if not self._is_apart or self._host == self._identity.address:
+            return False
+        member = self._engine.view.configuration.by_id.get(self._engine.view.id)
+        return member is None or member.address != self._own_address
+
+    async def _refuse_older_servers(self) -> None:
+        """An older leader would look for this server at the address of gossip, and lose a voter. A server that has moved already goes on,
+        or one older server that joins gossip would end them all."""
+        if not self._is_moving():
+            return
+        try:
+            members, _ = await self._gossip.list_members(timeout_s=ANSWER_S)
+        except RostraError:
+            return
+        servers = [each for each in members if is_server(each.tags, self._identity.datacenter) and each.status is not MemberStatus.LEFT]
+        if older := [each.name for each in servers if not reads_host_tags(each.tags)]:
+            raise RostraError(
+                f"-advertise {self._host}: servers before version 0.6 look for consensus at the address of gossip, "
+                f"{self._identity.address}. First upgrade or remove {', '.join(older)}"
+            )
+
+    def _refuse_address_of_gossip(self, fault: str) -> None:
+        """Ends a server that can never join a cluster. One that has a cluster, or begins one alone, still serves its own node."""
+        needs_others = not self._engine.view.cluster_id and self._settings.server.voters_expected != 1
+        is_refused = fault.startswith(f"{self._announced} cannot be reached: Connection refused")
+        if self._lacks_advertise and needs_others and is_refused:
+            raise RostraError(
+                f"-advertise is missing: the server port is announced at the address of gossip, {self._announced}, where nothing "
+                "listens. Give consensus -advertise with its own address"
+            )
+
+
+async def _error_of_read(channel: aio.Channel) -> str:
+    """Asks the catalog for a barrier, as an agent does for a default read. That needs neither a token nor a leader, and no rate limit or
+    audit log counts it."""
+    try:
+        await answer_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=ANSWER_S))
+    except RostraError as error:
+        return str(error).removeprefix(FOR_CLIENTS) or "no answer"
+    return ""
+
+
+def _listens_at(bind: str, host: str) -> bool:
+    if not is_unspecified(bind):
+        return same_host(bind, host)
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.bind((host, 0))
+    except OSError:
+        return False
+    return True

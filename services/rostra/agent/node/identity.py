@@ -1,0 +1,194 @@
+"""How a process without gossip learns which node it belongs to (docs/design/split-servers.md#a-start-without-gossip).
+
+It asks gossip, and stores the answer. While gossip is down, it starts from what it has stored, and compares that when gossip is back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import math
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.config import Loaded, Settings
+from rostra.agent.config.roles import WITHOUT_DOOR
+from rostra.agent.housekeeping import next_round
+from rostra.agent.tokens import AgentTokens
+from rostra.agent.wiring import Wiring
+from rostra.common.access.modes import enforces
+from rostra.common.durable import replace_file
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member
+from rostra.common.part import Part
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.health import is_serving
+from rostra.errors import PermissionDenied, RostraError
+
+log = logging.getLogger("rostra.agent")
+
+ANSWER_S: Final = 1.0
+AGAIN_S: Final = 0.25
+WAIT_S: Final = 3.0
+"""Gossip gets this time to start too. The node may have a new address, and the process would then start twice."""
+WARN_S: Final = 30.0
+
+
+class NodeFacts(Struct, frozen=True):
+    """What a process knows of its node."""
+
+    identity: Identity
+    enforces: bool = False
+    """The process lacks the ``acl`` block, but gossip enforces access control."""
+    token_slots: tuple[str, ...] = ()
+    """The slots whose tokens the API has set. Without ``enable_token_persistence``, only gossip has their secrets."""
+    servers: tuple[Member, ...] = ()
+    """The living servers, for DNS and the gateway of a client."""
+    has_log: bool = False
+    """Consensus has joined a cluster. An empty server needs gossip, or it might begin a second cluster."""
+
+
+class NodeIdentity(Part):
+    """Finds the facts before the roles are built, and then runs as a part that keeps their file up to date."""
+
+    name = "identity"
+    _facts: NodeFacts
+    _assembly: Assembly
+
+    def __init__(self, loaded: Loaded, wiring: Wiring, folder: Path | None) -> None:
+        self.has_changed = False
+        """Gossip has contradicted the facts that the roles were built with, so the process must start again."""
+        self._loaded = loaded
+        self._settings = loaded.settings
+        self._wiring = wiring
+        self._gossip = GossipClient(wiring.channel("gossip"))
+        self._file = None if folder is None else folder / f"{self._settings.roles.run[0]}.identity"
+        self._stored: NodeFacts | None = None
+        self._is_confirmed = False
+
+    async def find(self, configured: Callable[[], Identity]) -> NodeFacts:
+        """Waits until gossip answers, or until the process can do without it. ``configured`` returns the identity by the settings alone.
+        Raises ``RostraError`` if they name another node than gossip does."""
+        clock = asyncio.get_running_loop().time
+        began, warned_at = clock(), -math.inf
+        while True:
+            try:
+                self._facts = await self._ask()
+                break
+            except RostraError as error:
+                about = {"at": ", ".join(self._settings.roles.gossip), "reason": error}
+            if clock() - began >= WAIT_S:
+                if (facts := await self._without_gossip(configured)) is not None:
+                    log.warning("gossip does not answer: this process starts without it", extra={**about, "node": facts.identity.name})
+                    self._facts = facts
+                    return facts
+                if clock() - warned_at >= WARN_S:
+                    warned_at = clock()
+                    advice = (
+                        "start gossip; if it has another data folder, give it -grpc-addr, and give this process that address as -gossip"
+                    )
+                    log.warning("waiting for gossip", extra={**about, "advice": advice})
+            await asyncio.sleep(AGAIN_S)
+        if contradiction := self._contradiction(self._facts.identity):
+            raise RostraError(contradiction)
+        self._is_confirmed = True
+        return self._facts
+
+    def follow(self, assembly: Assembly) -> None:
+        """Takes the roles when they are built."""
+        self._assembly = assembly
+        if assembly.servers_by_gossip is not None and self._facts.servers:
+            assembly.servers_by_gossip.recall(self._facts.servers)
+
+    async def run(self) -> None:
+        """Returns, which stops the process, if the facts have changed."""
+        while not self._is_confirmed:
+            try:
+                told = await self._ask()
+            except RostraError:
+                await asyncio.sleep(AGAIN_S)
+                continue
+            if (told.identity, told.enforces) != (self._facts.identity, self._facts.enforces):
+                log.warning("gossip is back, and describes the node differently: this process starts again")
+                self.has_changed = True
+                return
+            self._is_confirmed = True
+        while True:
+            await self._store()
+            await next_round()
+
+    async def _ask(self) -> NodeFacts:
+        identity = (await self._gossip.get_status(ANSWER_S)).identity
+        if self._settings.acl.enabled:
+            return NodeFacts(identity)
+        try:
+            members, _ = await self._gossip.list_members(name=identity.name)
+        except PermissionDenied:
+            return NodeFacts(identity, enforces=True)
+        return NodeFacts(identity, enforces=any(each.name == identity.name and enforces(each.tags) for each in members))
+
+    def _contradiction(self, identity: Identity) -> str:
+        configured = self._settings.identity
+        for key, mine, theirs in (
+            ("node_name", configured.node_name, identity.name),
+            ("node_id", configured.node_id, identity.id),
+            ("datacenter", configured.datacenter, identity.datacenter),
+        ):
+            if key in self._loaded.given and mine.lower() != theirs.lower():
+                return f"{key} is configured as {mine!r}, but gossip reports {theirs!r} for this node"
+        return ""
+
+    async def _without_gossip(self, configured: Callable[[], Identity]) -> NodeFacts | None:
+        stored = None if self._file is None else await asyncio.to_thread(usable_facts, self._file, self._settings)
+        if stored is not None and not self._contradiction(stored.identity):
+            return stored
+        # DNS and the gateway write nothing in the node's name, so any identity serves. Only gossip knows if the API has set their tokens.
+        if WITHOUT_DOOR.issuperset(self._settings.roles.run) and "upstreams.catalog" in self._loaded.given and self._has_token():
+            with contextlib.suppress(RostraError):
+                if await answer_of(is_serving(self._wiring.channel("catalog"), timeout_s=ANSWER_S)):
+                    return NodeFacts(configured(), enforces=not self._settings.acl.enabled)
+        return None
+
+    def _has_token(self) -> bool:
+        acl = self._settings.acl
+        return not acl.enabled or bool(acl.tokens.default or (acl.tokens.dns and self._settings.roles.run == ("dns",)))
+
+    async def _store(self) -> None:
+        tokens, servers, engine = self._assembly.tokens, self._assembly.servers_by_gossip, self._assembly.engine
+        facts = replace(
+            self._facts,
+            token_slots=() if tokens is None else tuple(sorted(tokens.set_by_api)),
+            # The role local gets no servers: only gossip can tell it that its folder is a copy of that of a living node.
+            servers=() if servers is None or self._wiring.is_here("local") else servers.living(),
+            has_log=engine is not None and bool(engine.view.cluster_id),
+        )
+        if self._file is not None and facts != self._stored:
+            with contextlib.suppress(OSError):  # a full disk must not end the process
+                await asyncio.to_thread(replace_file, self._file, msgspec.json.encode(facts))
+                self._stored = facts
+
+
+def usable_facts(file: Path, settings: Settings) -> NodeFacts | None:
+    """Reads the stored facts. None if the file is missing or damaged, or if it is not safe to start from it."""
+    folder = file.parent
+    try:
+        facts = msgspec.json.decode(file.read_bytes(), type=NodeFacts)
+        shares_folder = settings.roles.gossip[0].startswith("unix:") and (folder / "gossip.lock").exists()
+        if shares_folder and (folder / "node-id").read_text().strip() != facts.identity.id:
+            return None
+    except (OSError, ValueError, msgspec.DecodeError):
+        return None
+    if "consensus" in settings.roles.run and (settings.etcd.is_on or not (facts.has_log and (folder / "consensus" / "log.mdb").exists())):
+        return None
+    acts_for_tokens = settings.acl.enabled and not {"local", *WITHOUT_DOOR}.isdisjoint(settings.roles.run)
+    if acts_for_tokens and not AgentTokens(settings.acl, folder).set_by_api.keys() >= set(facts.token_slots):
+        return None  # DNS would deny that a service exists
+    return facts

@@ -1,0 +1,111 @@
+"""Names the flag that a process lacks to reach the others of its node (docs/design/split-servers.md#a-missing-flag)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.config.roles import NEEDS, WANTS
+from rostra.agent.housekeeping import next_round
+from rostra.agent.node.identity import ANSWER_S, WARN_S
+from rostra.agent.vitals import PATIENCE_S
+from rostra.common.listening import UNIX
+from rostra.common.model.addresses import reachable_ip, same_host
+from rostra.common.model.processes import ProcessState
+from rostra.common.part import Part
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.rpc.health import is_serving
+from rostra.errors import RostraError
+from rostra.v1.processes_pb2 import NodeProcess
+
+log = logging.getLogger("rostra.agent")
+
+
+class Layout(Part):
+    """Looks for each role that this process calls, until it has answered once. ``given`` has the configured keys."""
+
+    name = "layout"
+
+    def __init__(self, assembly: Assembly, given: Collection[str]) -> None:
+        self._assembly = assembly
+        self._given = given
+        run = assembly.settings.roles.run
+        called = {other for role in run for other in (*NEEDS[role], *WANTS.get(role, ()))} - {"gossip", *run}
+        if not assembly.identity.server:
+            called.discard("consensus")
+        self._sought = {role: "" for role in sorted(called) if assembly.wiring.addresses(role)}
+        """The roles that have not answered yet, each with the last error."""
+
+    async def run(self) -> None:
+        clock = asyncio.get_running_loop().time
+        warn_at = clock() + PATIENCE_S
+        while self._sought or self._lacks_cluster():
+            for role in tuple(self._sought):
+                await self._seek(role)
+            if clock() >= warn_at:
+                warn_at = clock() + WARN_S
+                self._warn()
+            await next_round()
+        await asyncio.Event().wait()  # a part that returns stops the process
+
+    async def _seek(self, role: str) -> None:
+        assembly = self._assembly
+        try:
+            await answer_of(is_serving(assembly.wiring.channel(role), timeout_s=ANSWER_S))
+        except RostraError as error:
+            self._sought[role] = str(error)
+        else:
+            del self._sought[role]
+            return
+        if role == "catalog" and assembly.hub is not None and assembly.hub.ready:  # at another of its addresses
+            del self._sought[role]
+        elif f"upstreams.{role}" not in self._given and assembly.path is not None:
+            processes = assembly.control.node.listed()
+            other = _running(processes).get(role)
+            if other is not None and self._cannot_work(role, processes) and not await asyncio.to_thread(_has_run_in, assembly.path, role):
+                raise RostraError(f"-{role} is missing: {role} runs on {other.host} with another data folder. {_advice(role, other)}")
+
+    def _cannot_work(self, role: str, processes: Sequence[NodeProcess]) -> bool:
+        """Only a catalog without consensus is of no use at all. Other processes work in part, and programs for version 0.5 may rely on
+        that. So they end only on a server whose consensus has its own host, which that version does not have."""
+        run = self._assembly.settings.roles.run
+        if role == "consensus":
+            return "catalog" in run
+        consensus = _running(processes).get("consensus")
+        host = "" if consensus is None else reachable_ip(consensus.advertise_address)
+        return role == "catalog" and bool(host) and not same_host(host, self._assembly.identity.address)
+
+    def _lacks_cluster(self) -> bool:
+        assembly = self._assembly
+        is_raft_apart = not assembly.settings.etcd.is_on and not assembly.wiring.is_here("gossip")
+        return is_raft_apart and assembly.engine is not None and not assembly.engine.view.cluster_id
+
+    def _warn(self) -> None:
+        running = _running(self._assembly.control.node.listed())
+        for role, reason in self._sought.items():
+            log.warning("waiting for %s", role, extra={"reason": reason, "advice": _advice(role, running.get(role))})
+        if self._lacks_cluster():
+            advice = "Check -retry-join of gossip. For a new cluster, gossip and consensus both need -bootstrap-expect or -bootstrap"
+            log.warning("waiting for a cluster", extra={"advice": advice})
+
+
+def _running(processes: Sequence[NodeProcess]) -> Mapping[str, NodeProcess]:
+    up = (ProcessState.RUNNING.value, ProcessState.WAITING.value)
+    return {role: each for each in processes if each.state in up for role in each.roles}
+
+
+def _has_run_in(folder: Path, role: str) -> bool:
+    """A process locks its role before it reports, and leaves the file behind."""
+    return (folder / f"{role}.lock").exists() or (folder / f"{role}.sock").is_symlink()
+
+
+def _advice(role: str, other: NodeProcess | None) -> str:
+    if other is None:
+        return f"Start {role}. If it has another data folder, give it -grpc-addr, and give this process that address as -{role}"
+    if other.address.startswith(UNIX):
+        return f"Give {role} -grpc-addr, and give this process that address as -{role}"
+    host, _, port = other.address.rpartition(":")
+    return f"Give this process -{role} {host if reachable_ip(host.strip('[]')) else other.host}:{port}"

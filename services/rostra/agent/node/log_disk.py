@@ -1,0 +1,41 @@
+"""Measures the disk of the log for ``rostra status``, which otherwise sees only that of the role local."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+
+from rostra.agent.housekeeping import next_round
+from rostra.agent.node.own import OwnProcess
+from rostra.common.part import Part
+from rostra.v1.processes_pb2 import ProcessDisk
+
+
+class LogDisk(Part):
+    """Keeps the disk in the description of this process up to date."""
+
+    name = "log disk"
+
+    def __init__(self, own: OwnProcess, folder: Path) -> None:
+        self._own = own
+        self._folder = folder
+
+    async def run(self) -> None:
+        while True:
+            self._own.disk = await asyncio.to_thread(self._measure)
+            await next_round()
+
+    def _measure(self) -> ProcessDisk:
+        path = os.fsencode(self._folder).decode(errors="replace")
+        try:
+            found = os.statvfs(self._folder / "consensus")
+        except OSError:
+            return ProcessDisk(path=path)
+        return ProcessDisk(
+            path=path,
+            total_bytes=found.f_blocks * found.f_frsize,
+            free_bytes=found.f_bavail * found.f_frsize,
+            total_inodes=found.f_files,
+            free_inodes=found.f_ffree,
+        )
