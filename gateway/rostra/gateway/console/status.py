@@ -32,6 +32,7 @@ from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.runners import of_runners
 from rostra.gateway.console.situation import ANSWER_S, Situation, visible
+from rostra.gateway.console.split_servers import of_disks, of_older_agents
 from rostra.gateway.console.troubles import Sight, of_refusal, of_troubles
 from rostra.gateway.console.verdicts import OwnToken, Verdict
 from rostra.gateway.http.request import Request
@@ -39,6 +40,8 @@ from rostra.views.callers import EVERYBODY, UNREACHABLE, Callers
 
 VERDICT_S: Final = 2 * ANSWER_S + 1
 """For one verdict. That of the servers waits for gossip, and then for the leader."""
+_JUDGED: Final = ("troubles", "disk")
+"""The fields of a process that only the verdicts show."""
 AGENT_READ: Final = "agent:read on this node"
 
 
@@ -70,6 +73,8 @@ class Status(Subject):
             runners = tasks.create_task(self._of_runners(request))
             judged = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
         found = {subject: task.result() for subject, task in judged.items()}
+        if (older := of_older_agents(visible(members.result() or (), request), settings.datacenter)) is not None:
+            found["servers"] = verdicts.merged(found["servers"], older)
         if (external := runners.result()) is not None:
             found["external"] = external
         for subject, verdict in self._of_troubles(request, processes, members.result(), hidden).items():
@@ -84,7 +89,7 @@ class Status(Subject):
             "now_ms": time.time_ns() // 1_000_000,
             "state": verdicts.worst(each.state for each in found.values()),
             "verdicts": [{"subject": subject, **msgspec.structs.asdict(each)} for subject, each in found.items()],
-            "services": [{key: value for key, value in msgspec.to_builtins(each).items() if key != "troubles"} for each in processes],
+            "services": [{key: value for key, value in msgspec.to_builtins(each).items() if key not in _JUDGED} for each in processes],
             "replicas": replicas.result(),
             "gossip_encrypted": encrypted.result(),
             "hidden": hidden,
@@ -167,7 +172,7 @@ class Status(Subject):
     async def _of_disk(self, hidden: Sequence[str]) -> Verdict:
         if "operator" in hidden:
             return verdicts.forbidden("operator:read")
-        return verdicts.of_disk(msgspec.json.decode(await self._backends.agent.get_host())["Disk"])
+        return of_disks(msgspec.json.decode(await self._backends.agent.get_host())["Disk"], self._backends.processes())
 
     async def _of_backups(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
         if (known := await members) is None:

@@ -115,7 +115,14 @@ def _show(status: Status) -> None:
     print_table(rows, COLOURS)
     if status["services"]:
         print_text("\n")
-        print_table([SERVICES, *map(_service, status["services"])], COLOURS)
+        print_table(_services(status["services"]), COLOURS)
+
+
+def _services(processes: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
+    """The table of the processes, with their hosts if these differ."""
+    if len({each["host"] for each in processes if each["host"]}) < 2:
+        return [SERVICES, *map(_service, processes)]
+    return [(*SERVICES, "Host"), *((*_service(each), each["host"] or "-") for each in processes)]
     if status.get("replicas"):
         _show_replicas(status["replicas"], status["now_ms"])
 

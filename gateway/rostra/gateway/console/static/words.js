@@ -619,6 +619,7 @@ const WORDS = {
   "status.progress": ["Progress of the log", "日志进度"],
   "status.external": ["Checks of external nodes", "外部节点的检查"],
   "status.sources": ["Containers and pods", "容器与 Pod"],
+  "status.host": ["Host", "主机"],
   "status.roles": ["Service", "组件"],
   "process.running": ["running", "运行中"],
   "process.waiting": ["waiting", "等待中"],

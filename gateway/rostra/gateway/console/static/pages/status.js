@@ -19,12 +19,20 @@ export default {
       verdictTable(answer.verdicts, t("nav.status")),
       answer.services.length > 0 && [
         h("h2", null, t("status.services")),
-        table(SERVICES, answer.services, (row) => row.name, { label: t("status.services") }),
+        table(columns(answer.services), answer.services, (row) => row.name, { label: t("status.services") }),
       ],
       h("p", { class: "actions" }, copy(page, t("copy.command"), "rostra status"), copy(page, t("copy.curl"), curl(STATUS))),
     ];
   },
 };
+
+/** The host is shown if the processes are on several. @param {{host: string}[]} processes */
+function columns(processes) {
+  return new Set(processes.map(({ host }) => host).filter(Boolean)).size > 1 ? [...SERVICES, HOST] : SERVICES;
+}
+
+/** @type {import("../parts.js").Column} */
+const HOST = { title: t("status.host"), narrow: "under", cell: ({ host }) => host };
 
 /** @type {Record<string, string>} */
 const MARKS = { running: "passing", waiting: "warning", stopped: "critical", down: "critical" };
