@@ -1,5 +1,5 @@
 """``rostra agent -h``: every flag with what it does, its default, its configuration key and its variable; those without effect last.
-``rostra ROLE -h``: the same for the flags that the role uses."""
+``rostra ROLE -h``: the same for the flags that the role uses, beginning with those that connect it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 from rostra.agent.config.key import Key, Kind, Support
-from rostra.agent.config.keys import GROUPS
+from rostra.agent.config.keys import FLAGS, GROUPS
 from rostra.agent.config.values import render
 from rostra.common.terminal import width
 
@@ -38,6 +38,23 @@ _OF_ROLE: Final = {
     "gateway": "servers datacenter gossip catalog local client http* grpc-port *domain recursor *-query-time allow-write-http-from ui*",
 }
 """Patterns for the flags that each role uses."""
+_CONNECTING: Final = {
+    "gossip": "retry-join advertise grpc-addr data-dir init-from node-key-file node invite-file",
+    "consensus": "gossip catalog advertise grpc-addr data-dir init-from node-key-file node",
+    "catalog": "gossip consensus advertise grpc-addr data-dir init-from node-key-file node",
+    "local": "gossip consensus catalog grpc-addr data-dir init-from node-key-file node",
+    "dns": "servers invite-file client catalog gossip data-dir",
+    "gateway": "servers invite-file client catalog gossip local data-dir",
+}
+"""The flags that connect each role to the others, in the order of its help."""
+_ON_OWN_HOST: Final = {
+    "gossip": "-retry-join PEER -grpc-addr IP:8503 -data-dir d",
+    "consensus": "-gossip A:8503 -catalog C:8503 -advertise IP -grpc-addr IP:8503 -data-dir d",
+    "catalog": "-gossip A:8503 -consensus B:8503 -advertise IP -grpc-addr IP:8503 -data-dir d",
+    "local": "-gossip A:8503 -consensus B:8503 -catalog C:8503 -grpc-addr IP:8503 -data-dir d",
+    "dns": "-servers SERVER,SERVER,SERVER -client 0.0.0.0",
+    "gateway": "-servers SERVER,SERVER,SERVER -client 0.0.0.0",
+}
 
 
 def help_text(role: str | None = None) -> str:
@@ -47,23 +64,44 @@ def help_text(role: str | None = None) -> str:
     if role is None:
         groups.append(("Consul's flags that have no effect here, or are refused", idle))
     else:
-        used = f"{_OF_ALL} {_OF_ROLE[role]}".split()
-        groups = [(title, [key for key in keys if any(fnmatchcase(key.flags[0], each) for each in used)]) for title, keys in groups]
+        groups = _groups_of(role, groups)
     sections = ["\n\n".join([title, *map(_entry, keys)]) for title, keys in groups if keys]
     return "\n\n\n".join([_introduction(role), *sections]) + "\n"
 
 
+def _groups_of(role: str, groups: list[tuple[str, list[Key]]]) -> list[tuple[str, list[Key]]]:
+    """Returns the flags that connect the role, and then the other flags of ``groups`` that it uses."""
+    connecting, patterns = _CONNECTING[role].split(), f"{_OF_ALL} {_OF_ROLE[role]}".split()
+
+    def is_used(key: Key) -> bool:
+        return key.flags[0] not in connecting and any(fnmatchcase(key.flags[0], each) for each in patterns)
+
+    others = [(title, list(filter(is_used, keys))) for title, keys in groups]
+    return [("Connect it", [FLAGS[flag] for flag in connecting]), *others]
+
+
 def _introduction(role: str | None) -> str:
+    def filled(text: str) -> str:
+        return textwrap.fill(text, width(WIDTH))
+
     command = f"rostra {role or 'agent'}"
-    paragraphs = (
-        f"Runs the agent until it is interrupted. To try it: {command} -dev"
-        if role is None
-        else f"Runs the role {role} alone until it is interrupted, beside the other roles of its node, which use the same data folder: "
-        f"{command} -data-dir data. These are the flags that it uses. It accepts all that rostra agent -h shows, except -roles.",
-        "A flag is written -flag value, -flag=value or --flag=value. The later of these wins, and lists add up: defaults, configuration "
-        "files, environment variables (ROSTRA_ and the key), flags, -hcl. rostra validate shows what comes of it.",
-    )
-    return "\n\n".join([f"Usage: {command} [flags]", *(textwrap.fill(text, width(WIDTH)) for text in paragraphs)])
+    if role is None:
+        paragraphs = [
+            filled(f"Runs the agent until it is interrupted. To try it: {command} -dev"),
+            filled(
+                "A flag is written -flag value, -flag=value or --flag=value. The later of these wins, and lists add up: defaults, "
+                "configuration files, environment variables (ROSTRA_ and the key), flags, -hcl. rostra validate shows what comes of it."
+            ),
+        ]
+    else:
+        paragraphs = [
+            filled(f"Runs the role {role} alone until it is interrupted. On a host of its own:"),
+            f"  {command} {_ON_OWN_HOST[role]}",
+            filled("Beside the other roles of its node, which use the same data folder:"),
+            f"  {command} -data-dir d",
+            filled("These are the flags that it uses. It accepts all that rostra agent -h shows, except -roles."),
+        ]
+    return "\n\n".join([f"Usage: {command} [flags]", *paragraphs])
 
 
 def _entry(key: Key) -> str:

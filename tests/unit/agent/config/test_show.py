@@ -16,6 +16,7 @@ from rostra.agent.config.help import WIDTH, help_text
 from rostra.agent.config.keys import FLAGS, Support
 from rostra.agent.config.load import Loaded
 from rostra.agent.config.reload import changes
+from rostra.agent.config.roles import NEEDS
 from rostra.agent.config.values import ALL_ROLES
 
 
@@ -38,12 +39,21 @@ def test_the_help_of_a_role_has_only_its_flags() -> None:
     assert not flags_in_help("dns") & {"http-port", "bootstrap", "retry-join", "encrypt", "ui"}
 
 
+@pytest.mark.parametrize("role", ALL_ROLES)
+def test_the_help_of_a_role_begins_with_the_flags_that_connect_it(role: str) -> None:
+    introduction, first, *others = help_text(role).split("\n\n\n")
+    in_examples = {word for line in introduction.splitlines() if line.startswith("  rostra") for word in line.split() if word[0] == "-"}
+    for flag in (*in_examples, *(f"-{upstream}" for upstream in NEEDS[role])):
+        assert f"\n  {flag} " in first
+        assert f"\n  {flag} " not in "".join(others)
+
+
 def test_each_flag_that_works_is_in_the_help_of_a_role() -> None:
     working = {key.flags[0] for key in FLAGS.values() if key.support is Support.WORKS}
     assert working.difference(*map(flags_in_help, ALL_ROLES)) == {"dev", "roles"}
 
 
-@pytest.mark.parametrize("role", [None, "gossip"])
+@pytest.mark.parametrize("role", [None, *ALL_ROLES])
 def test_help_fits_its_width(role: str | None) -> None:
     lines = help_text(role).splitlines()
     assert lines[0] == f"Usage: rostra {role or 'agent'} [flags]"
