@@ -16,7 +16,9 @@ from .harness.program import Program
 from .pages.page import blocks, pattern, steps
 
 ROOT = Path(__file__).parents[2]
-PAGES = sorted(page for page in (ROOT / "README.md", *(ROOT / "docs").rglob("*.md")))
+SCENES = Path(__file__).parent / "pages" / "scenes"
+"""Pages that stage a cluster for the steps of a guide, so that the guide need not."""
+PAGES = sorted((ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *SCENES.glob("*.md")))
 TRANSLATED = {ROOT / "docs" / "tutorial.zh.md": ROOT / "docs" / "tutorial.md"}
 PLAYED_ELSEWHERE = (ROOT / "docs" / "guides" / "operate" / "from-consul.md",)
 """By tests/interop/migration, under Vault and Nomad."""
