@@ -49,6 +49,7 @@ class GatewayRole:
         self.door = Door(self.table, self._reads, backends.keys, backends.writer, settings, guard, rates)
         self._sockets = Sockets(self.door, settings, tls, ports)
         self._started = False
+        self._is_draining = False
 
     @property
     def addresses(self) -> list[str]:
@@ -97,6 +98,10 @@ class GatewayRole:
             await asyncio.sleep(UNUSED_S)
             self.door.forget_unused()
 
+    def drain(self) -> None:
+        """Moves the clients to other replicas: each connection is closed after its next answer, and ``stop`` answers blocking queries."""
+        self._is_draining = self.door.is_closing = True
+
     async def stop(self) -> None:
         self._started = False
-        await self._sockets.stop()
+        await self._sockets.stop(has_successor=self._is_draining)

@@ -15,6 +15,7 @@
 ``doors``        builds the gRPC listeners
 ``assembly``     the objects that the builders share
 ``upstream``     how this process finds and asks servers
+``replica``      DNS and the gateway without a node
 ``watch_gateway`` the HTTP API for watches, if the gateway role is in another process
 ``node``         how the processes of a node know and reach each other
 ``tokens``       the tokens that the agent acts for

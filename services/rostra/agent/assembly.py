@@ -18,6 +18,7 @@ if TYPE_CHECKING:  # a process without views does not import them
     from rostra.agent.control import Control
     from rostra.agent.folder import DataFolder
     from rostra.agent.process import Role
+    from rostra.agent.replica.agent_servicer import ReplicaAgent
     from rostra.agent.tls.lifetimes import Lifetime
     from rostra.agent.tokens import AgentTokens
     from rostra.agent.upstream.datacenters import DatacenterViews
@@ -68,6 +69,8 @@ class Assembly(Struct):
     etcd_files: SecretFiles | None = None
     servers_by_gossip: ServersByGossip | None = None
     """The servers of a client agent. The builder of the views creates it, unless a simulation has set its own."""
+    replica: ReplicaAgent | None = None
+    """None if this process belongs to a node."""
     catalog_writer: CatalogWriter | None = None
     catalog_topics: NearTopics | None = None
     catalog_keys: NearKeys | None = None

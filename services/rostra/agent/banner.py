@@ -16,6 +16,7 @@ def banner(settings: Settings, identity: Identity) -> str:
     encrypted, outgoing, incoming = (
         str(is_on).lower() for is_on in (has_gossip_key, agents.has_authority, agents.is_on and agents.verify_incoming)
     )
+    in_gossip = f"{addresses.advertise} (LAN: {ports.serf_lan}, WAN: {ports.serf_wan})"
     rows = [
         ("Version", f"'{VERSION}'"),
         ("Node name", f"'{identity.name}'"),
@@ -24,7 +25,7 @@ def banner(settings: Settings, identity: Identity) -> str:
         ("Server", f"{str(settings.server.enabled).lower()} (Bootstrap: {str(settings.server.bootstrap).lower()})"),
         ("Roles", ", ".join(settings.roles.run)),
         ("Client Addr", f"[{' '.join(addresses.client)}] (HTTP: {ports.http}, HTTPS: {ports.https}, gRPC: {ports.grpc}, DNS: {ports.dns})"),
-        ("Cluster Addr", f"{addresses.advertise} (LAN: {ports.serf_lan}, WAN: {ports.serf_wan})"),
+        ("Replica of", ", ".join(settings.roles.servers)) if settings.roles.is_replica else ("Cluster Addr", in_gossip),
         ("Encrypt", f"Gossip: {encrypted}, TLS-Outgoing: {outgoing}, TLS-Incoming: {incoming}, Auto-Encrypt-TLS: {automatic}"),
     ]
     lines = ["==> Starting rostra agent..."]

@@ -22,7 +22,7 @@ from rostra.common.access.operations import GossipOperation
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import GossipClient
-from rostra.errors import RostraError
+from rostra.errors import RostraError, Unsupported
 from rostra.v1.agent_pb2 import StreamLogsResponse
 from rostra.v1.processes_pb2 import ProcessOrder
 from rostra.version import VERSION
@@ -75,6 +75,8 @@ class Control:
         """Called after the effective configuration has changed."""
         self.authorize: Callable[[GossipOperation, str], Awaitable[None]] | None = None
         """Asks the catalog before an operation on the whole cluster; None in a process without views."""
+        self.drain: Callable[[], Awaitable[None]] | None = None
+        """Makes a replica unready, and waits until balancers have noticed; None in any other process."""
         self.roles: Sequence[Role] = ()
         self._gossip = gossip
         self._drain_s = drain_s
@@ -118,6 +120,8 @@ class Control:
         try:
             for group, numbers in (await self._gossip.stats()).items():
                 groups.setdefault(group, {}).update(numbers)
+        except Unsupported:
+            pass  # a replica has no pools
         except RostraError as error:
             groups["serf_lan"] = {"error": str(error)}
         return groups

@@ -21,6 +21,7 @@ import socket
 import sys
 import uuid
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
@@ -87,7 +88,11 @@ def main(argv: Sequence[str], role: str | None) -> int:
             from rostra.agent.syslog import add_syslog
 
             add_syslog(loaded.settings.logs)
-        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner, ExitStack() as files:
+            if loaded.settings.roles.is_replica and loaded.settings.server.data_dir:
+                from rostra.agent.replica.folder import temporary_folder
+
+                files.enter_context(temporary_folder(Path(loaded.settings.server.data_dir)))
             take_all_wake_ups(runner.get_loop())
             if loaded.settings.keeps_certificates:
                 from rostra.agent.admission.entry import enter
@@ -155,7 +160,8 @@ class _Agent:
             from rostra.agent.consul.take_over import take_over
 
             take_over(settings)
-        folder = DataFolder(Path(settings.server.data_dir), settings.roles.run) if settings.server.data_dir else None
+        has_folder = settings.server.data_dir and not settings.roles.is_replica
+        folder = DataFolder(Path(settings.server.data_dir), settings.roles.run) if has_folder else None
         if folder is not None and self._manager.listens:
             self._manager.replaces = any(folder.ports(role).is_shared() for role in settings.roles.run)
         wiring = Wiring(settings, certificates)
@@ -269,12 +275,21 @@ class _Agent:
             is_for_good = await is_scaled_away(kubernetes.kubeconfig, kubernetes.stateful_set, control.identity.name)
             await (leave() if is_for_good else stop())
 
+        async def drain() -> None:
+            assert control.drain is not None
+            self._manager.stopping()
+            await control.drain()
+            await control.stop()
+
         def reload() -> None:
             self._tasks.add(asyncio.ensure_future(self._reload_and_log()))
 
         interrupt = leave if is_agent and not join.skip_leave_on_interrupt else stop
         terminate = leave if is_agent and join.leave_on_terminate else stop_pod if kubernetes.stateful_set else stop
-        on_signals(interrupt, terminate, stop, reload, log_metrics, self._tasks)
+        restart = stop
+        if control.drain is not None:
+            interrupt, terminate, restart = stop, drain, drain
+        on_signals(interrupt, terminate, restart, reload, log_metrics, self._tasks)
 
     def _stamps(self) -> Stamps:
         return stamps_of([*source_files(self._argv, dict(os.environ)), *certificate_files(self._loaded.settings)])

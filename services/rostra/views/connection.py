@@ -7,6 +7,7 @@ import math
 from collections.abc import Awaitable
 from typing import Final, TypeVar
 
+from rostra.common.model.identity import Identity
 from rostra.errors import Unavailable
 from rostra.views.failover import Reason
 from rostra.views.upstreams import Upstream
@@ -23,11 +24,12 @@ WHY: Final = {
 
 
 class Connection:
-    """``watch_id`` names the Watch stream at that server."""
+    """``watch_id`` names the Watch stream at that server, and ``server`` is its node."""
 
-    def __init__(self, upstream: Upstream, watch_id: int = 0) -> None:
+    def __init__(self, upstream: Upstream, watch_id: int = 0, server: Identity | None = None) -> None:
         self.upstream = upstream
         self.watch_id = watch_id
+        self.server = server or Identity("", "", "")
         self._calls: dict[asyncio.Timeout, tuple[Reason, float]] = {}
         self._reason: Reason | None = None
 

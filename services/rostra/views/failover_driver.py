@@ -191,7 +191,7 @@ class FailoverDriver:
     def _connect(self, served: tuple[Upstream, WatchStream] | None, reason: Reason) -> None:
         """Begins a connection, or ends the present one for that reason."""
         if served is not None:
-            self.connection, self.lost_at = Connection(served[0], served[1].watch_id), None
+            self.connection, self.lost_at = Connection(served[0], served[1].watch_id, served[1].server), None
             self._connected.set()
         elif self.connection is not None:
             if reason is Reason.SILENT:

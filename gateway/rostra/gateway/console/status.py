@@ -65,7 +65,7 @@ class Status(Subject):
                 "services": self._of_services(processes, hidden),
                 "certificates": self._of_certificates(request, members, hidden),
                 "access": self._of_access(hidden),
-                "disk": self._of_disk(hidden),
+                **({"disk": self._of_disk(hidden)} if self._backends.replica is None else {}),
                 "backups": self._of_backups(request, members),
             }
             encrypted = tasks.create_task(self._is_gossip_encrypted(hidden))

@@ -85,16 +85,17 @@ class Sockets:
         connect, limit_s = partial(HttpProtocol, self._door), self._door.limits.tls_handshake_timeout_s
         self._servers.append(Listener("http", listener, connect, refusal=REFUSAL, tls=tls, handshake_timeout_s=limit_s))
 
-    async def stop(self) -> None:
-        """Accepts no more connections, and closes the open ones after their answers."""
-        if is_shared := self._ports.is_shared():
+    async def stop(self, *, has_successor: bool = False) -> None:
+        """Accepts no more connections, and closes the open ones after their answers. ``has_successor``: as in ``Door.stop``."""
+        is_shared = self._ports.is_shared()
+        if is_shared or has_successor:
             await asyncio.gather(*(server.finish() for server in self._servers))
         for server in self._servers:
             server.close()
         for path in () if is_shared else self._paths:
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(path)
-        await self._door.stop(has_successor=is_shared)
+        await self._door.stop(has_successor=is_shared or has_successor)
         self._servers.clear()
         self._paths.clear()
         self.addresses.clear()

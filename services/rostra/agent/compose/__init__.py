@@ -8,5 +8,6 @@
 ``admission``    builds the admission port, and the catalog's settings for admission
 ``catalog``      builds the catalog role
 ``answering``    builds the views, and the roles that answer from them: local, dns and gateway
+``replica``      builds what takes the place of gossip and local in a process without a node
 ``dns``          settings of the dns role; ``gateway`` has those of the gateway
 """

@@ -77,6 +77,10 @@ def build_answering(assembly: Assembly) -> None:
     gateway = _build_gateway(assembly) if "gateway" in run else None
     if "local" in run:
         _build_watches(assembly, gateway)
+    if assembly.settings.roles.is_replica:
+        from rostra.agent.compose.replica import build_readiness
+
+        build_readiness(assembly, gateway.drain if gateway is not None else lambda: None)
 
 
 def _build_views(assembly: Assembly) -> None:
@@ -84,7 +88,11 @@ def _build_views(assembly: Assembly) -> None:
     settings = assembly.settings
     upstreams: Upstreams = assembly.wiring.catalogs()
     if settings.roles.catalog_by_gossip and not assembly.wiring.is_here("catalog"):
-        if assembly.servers_by_gossip is None:
+        if settings.roles.is_replica:
+            from rostra.agent.compose.replica import servers_of_replica
+
+            assembly.servers_by_gossip = servers_of_replica(assembly)
+        elif assembly.servers_by_gossip is None:
             assembly.servers_by_gossip = ServersByGossip(assembly.gossip(), assembly.identity, assembly.wiring.connector, _joins(settings))
         upstreams = assembly.servers_by_gossip
         assembly.parts.append(assembly.servers_by_gossip)
@@ -103,6 +111,10 @@ def _build_views(assembly: Assembly) -> None:
 
     hub = assembly.hub = make_hub()
     servers = assembly.servers = Servers(upstreams, hub, hold_s, assembly.rng)
+    if settings.roles.is_replica or (role == "gateway" and not assembly.wiring.reaches("gossip")):
+        from rostra.agent.compose.replica import build_stand_ins
+
+        build_stand_ins(assembly, upstreams)
     if (tokens := assembly.tokens) is not None:
 
         def set_recovery() -> None:
@@ -403,6 +415,7 @@ def _gateway_role(assembly: Assembly) -> GatewayRole:
         authorities=AuthorityFiles(AdmissionFolder(settings.server.data_dir)).read if settings.keeps_certificates else None,
         callers=hub.callers,
         tokens=assembly.tokens,
+        replica=assembly.replica,
         unreached=lambda: "" if hub.upstream else str(hub.no_leader_error()),
         authorize=assembly.control.authorize,
         default_token=lambda: assembly.tokens.for_requests if assembly.tokens is not None else "",

@@ -165,9 +165,10 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     _check_ids(merged, diagnostics)
     multiplier = merged.values["performance.raft_multiplier"]
     heartbeat, election = (DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S) if is_dev else (HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S)
+    optional_ports = ("grpc",) if merged.values["servers"] else ("dns", "http", "grpc")  # a replica has no other work
     return {
         "dev": is_dev,
-        "ports.unasked": tuple(name for name in ("dns", "http", "grpc") if f"ports.{name}" not in merged.given),
+        "ports.unasked": tuple(name for name in optional_ports if f"ports.{name}" not in merged.given),
         "server.voters_expected": voters_expected,
         "server.heartbeat_timeout_s": heartbeat * multiplier,
         "server.election_timeout_s": election * multiplier,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from functools import cache
 from typing import Final
 
 from rostra.agent.config.addresses.machine import Machine, is_unspecified
@@ -13,8 +14,9 @@ from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.config.rules import LABEL_MAX
 
 FOLDER_PREFIX: Final = "rostra-replica-"
-_SUFFIX: Final = os.urandom(4).hex()
-"""Of the name and of the folder. It is new at each start, and stays when the process reads its configuration again."""
+
+_PER_CLIENT: Final = ("limits.http_max_conns_per_client", "limits.http_max_watch_conns_per_client")
+"""Off unless one of them is set, because all clients behind a balancer have its address."""
 
 _NO_SERVER: Final = "a replica is no server"
 _NO_GOSSIP: Final = "a replica joins no gossip"
@@ -55,21 +57,31 @@ def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnosti
             merged.derive(path, type(values[path])(), origin)
     if values["dns_config.workers"] > 1:
         diagnostics.problem(merged.origin("dns_config.workers"), "dns_config.workers contradicts -servers: start more replicas instead")
+    if not merged.given.intersection(_PER_CLIENT):
+        for path in _PER_CLIENT:
+            merged.derive(path, 0, origin)
     merged.derive("node_name", _name(values["node_name"] or machine.host_name), origin)
     parent = values["data_dir"] or os.environ.get("TMPDIR") or "/tmp"  # noqa: S108 (the name is random, and the folder must be new)
     has_files = values["invite"] or values["invite_file"]
-    merged.derive("data_dir", os.path.join(parent, FOLDER_PREFIX + _SUFFIX) if has_files else "", origin)
+    merged.derive("data_dir", os.path.join(parent, FOLDER_PREFIX + _suffix()) if has_files else "", origin)
 
 
 def settle_replica_address(merged: Merged, machine: Machine) -> None:
     """Decides the address that a replica reports of itself. No other process dials it, so a machine with several is no problem."""
     values = merged.values
-    if values["servers"] and not values["advertise_addr"]:
+    is_without_node = WITHOUT_DOOR.issuperset(values["roles"]) and not values["upstreams.gossip"]
+    if is_without_node and not values["advertise_addr"]:
         found = (values["bind_addr"], *(each.address for each in (*machine.private(), *machine.ipv6())), "127.0.0.1")
-        merged.derive("advertise_addr", next(each for each in found if each and not is_unspecified(each)), merged.origin("servers"))
+        merged.derive("advertise_addr", next(each for each in found if each and not is_unspecified(each)), "this machine")
+
+
+@cache
+def _suffix() -> str:
+    """Returns the end of the name and of the folder. It is new at each start, and stays when the configuration is read again."""
+    return os.urandom(4).hex()
 
 
 def _name(host: str) -> str:
     """Returns one DNS label: as much of the host's first label as fits, and the suffix."""
-    label = re.sub(r"[^A-Za-z0-9]+", "-", host.partition(".")[0])[: LABEL_MAX - len(_SUFFIX) - 1].strip("-")
-    return f"{label or 'replica'}-{_SUFFIX}"
+    label = re.sub(r"[^A-Za-z0-9]+", "-", host.partition(".")[0])[: LABEL_MAX - len(_suffix()) - 1].strip("-")
+    return f"{label or 'replica'}-{_suffix()}"

@@ -16,7 +16,7 @@ NEEDS: Mapping[str, tuple[str, ...]] = {
     "gateway": ("catalog", "gossip", "local"),
     "local": ("catalog", "gossip"),
 }
-"""The roles that each role requires."""
+"""The roles that each role requires. A gateway that belongs to no node requires only a catalog."""
 
 WANTS: Mapping[str, tuple[str, ...]] = {"dns": ("gossip",), "consensus": ("catalog",), "local": ("consensus",)}
 """Roles that a role uses if they are available. dns gets the node identity from gossip; on an edge host without gossip, the configuration
@@ -63,6 +63,10 @@ def settle_upstreams(merged: Merged, role: str | None, diagnostics: Diagnostics)
         for upstream in NEEDS[name]:
             if upstream not in here:
                 needed.setdefault(upstream, name)
+    if WITHOUT_DOOR.issuperset(here) and not any(merged.values[path] for path in ("data_dir", "upstreams.gossip", "upstreams.local")):
+        if not merged.values["upstreams.catalog"] and not {"upstreams.catalog", "data_dir"} & diagnostics.bad_paths:
+            diagnostics.problem("-catalog", f"{_lacks(needed['catalog'], 'catalog')}; or run a replica with -servers")
+        return False
     _settle_wants(merged, here)
     is_client_agent = role is None and not merged.values["server"]
     by_gossip = is_client_agent and "catalog" in needed and not merged.values["upstreams.catalog"]
@@ -75,9 +79,13 @@ def settle_upstreams(merged: Merged, role: str | None, diagnostics: Diagnostics)
         if data_dir:
             merged.derive(path, (SOCKET.format(data_dir=data_dir.rstrip("/") or "/", role=upstream),), merged.origins["data_dir"])
         elif "data_dir" not in diagnostics.bad_paths:
-            diagnostics.problem(f"-{upstream}", f"the role {name} needs {upstream}, which does not run in this process: give its address "
-                                f"with -{upstream}, or -data-dir where its socket is")  # fmt: skip
+            diagnostics.problem(f"-{upstream}", _lacks(name, upstream))
     return by_gossip
+
+
+def _lacks(role: str, upstream: str) -> str:
+    advice = f"give its address with -{upstream}, or -data-dir where its socket is"
+    return f"the role {role} needs {upstream}, which does not run in this process: {advice}"
 
 
 def _settle_wants(merged: Merged, here: set[str]) -> None:

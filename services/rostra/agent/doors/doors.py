@@ -72,7 +72,7 @@ def build_doors(assembly: Assembly) -> list[ProcessDoor]:
     if settings.telemetry.metrics_addr:
         from rostra.agent.node.metrics_port import MetricsPort
 
-        is_whole = all(map(wiring.is_here, ALL_ROLES if assembly.identity.server else CLIENT_ROLES))
+        is_whole = settings.roles.is_replica or all(map(wiring.is_here, ALL_ROLES if assembly.identity.server else CLIENT_ROLES))
         doors.append(
             MetricsPort(settings.telemetry.metrics_addr, assembly.parts, assembly.control.node, assembly.engine, may_share=not is_whole)
         )
@@ -96,6 +96,10 @@ def _server_port(assembly: Assembly, names: PeerNames, rights: DoorRights) -> Ha
 
         limit_s = call_limit_s(assembly.settings.server.rpc_hold_timeout_s)
         handlers.merge(forward(SERVICES_OF["catalog"], wiring.channel("catalog"), limit_s))
+    if not wiring.is_here("gossip"):  # replicas read the members here
+        from rostra.common.rpc.forward import forward
+
+        handlers.merge(forward(SERVICES_OF["gossip"], wiring.channel("gossip")))
     handlers.merge(wiring.handlers)
     operators = OperatorsByCatalog(wiring.channel("catalog"))  # type: ignore[abstract] # only the methods for tokens
     for_tokens.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, operators)

@@ -70,8 +70,10 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
         elif wiring.addresses(role):
             handlers.merge(_naming_client(forward(SERVICES_OF[role], wiring.held(role), limit_s)))
             ready |= readiness(SERVICES_OF[role], wiring.channel(role))
+    if assembly.replica is not None and servers is not None:
+        ready["rostra.v1.GossipService"] = servers.is_known
     handlers.merge(wiring.handlers)
-    if hub is not None and wiring.reaches("gossip"):
+    if hub is not None:
         gossip = PublicGossip(wiring.held("gossip"), hub.callers, assembly.identity.name)  # type: ignore[abstract] # only public methods
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
     shown = guarded(handlers, Listener.GRPC_PORT)
@@ -81,7 +83,10 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
     ready["rostra.v1.NodeService"] = lambda: True  # it reports on the roles, so it needs none of them
     if (of_catalog := ready.get("rostra.v1.CatalogService")) is not None:
         ready[DISCOVERY_SERVICE] = of_catalog
-    return with_http_rules(rated, assembly.settings), {service: ask for service, ask in ready.items() if service in shown.services}
+    ready = {service: ask for service, ask in ready.items() if service in shown.services}
+    if assembly.settings.roles.is_replica:  # a balancer asks about the process
+        ready[""] = lambda: all(part.ready for part in assembly.parts)
+    return with_http_rules(rated, assembly.settings), ready
 
 
 def _naming_client(forwarded: Handlers) -> Handlers:

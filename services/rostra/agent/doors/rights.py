@@ -79,7 +79,8 @@ class DoorRights:
         """As ``TokenRights.require``."""
         if (self._acl.enabled and self._acl.report_only) or (self.may_change and not self.is_on):
             return
-        question = Question(right.resource, right.level, self._assembly.identity.name if right.resource is Resource.AGENT else "")
+        name = self._assembly.identity.name if right.resource is Resource.AGENT else ""
+        question = Question(right.resource, right.level, name, is_prefix=right.resource is Resource.NODE)
         try:
             accessor_id, verdicts = await ask_catalog(self._assembly, lambda channel: AccessClient(channel).explain([question]))
         except Unsupported:

@@ -126,12 +126,16 @@ class _CatalogStream(BidiStream[Request, Response]):
     """``access`` is the mode of the catalog. ``refusal`` is why it refuses all requests; empty if it serves."""
 
     limits_hello = False
+    server = Identity("", "", "")
+    """The node of the catalog, by its Hello."""
     access = AccessMode.UNKNOWN
     refusal = ""
 
     def _accept(self, message: Any) -> None:
         super()._accept(message)
         self.access, self.refusal = AccessMode(message.hello.access), message.hello.access_refusal
+        node = message.hello.node
+        self.server = Identity(node.name, node.id, node.datacenter)
         if not self.cluster_id:
             raise Unavailable(f"{self.peer} does not know its cluster yet")
 

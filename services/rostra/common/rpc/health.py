@@ -17,7 +17,8 @@ SERVICE: Final = "grpc.health.v1.Health"
 POLL_S: Final = 0.25
 
 Readiness = Mapping[str, Callable[[], bool | Awaitable[bool]]]
-"""Full service name to a function that tells whether the role is ready. It is asynchronous if the role is in another process."""
+"""Full service name to a function that tells whether the role is ready. It is asynchronous if the role is in another process.
+The empty name is the whole process, which serves by default."""
 
 
 async def is_serving(channel: aio.Channel, service: str = "", timeout_s: float | None = None) -> bool:
@@ -66,11 +67,9 @@ class _Servicer:
             await asyncio.sleep(POLL_S)
 
     async def _status(self, service: str) -> HealthCheckResponse.ServingStatus.ValueType:
-        if not service:
-            return HealthCheckResponse.SERVING
         ready = self._readiness.get(service)
         if ready is None:
-            return HealthCheckResponse.SERVICE_UNKNOWN
+            return HealthCheckResponse.SERVICE_UNKNOWN if service else HealthCheckResponse.SERVING
         answer = ready()
         is_ready = answer if isinstance(answer, bool) else await answer
         return HealthCheckResponse.SERVING if is_ready else HealthCheckResponse.NOT_SERVING

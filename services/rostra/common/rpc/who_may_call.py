@@ -51,7 +51,7 @@ class Token(NamedTuple):
 
 
 class Right(NamedTuple):
-    """A right that the catalog is asked about. ``agent`` means the agent of this node."""
+    """A right that the catalog is asked about. ``agent`` means the agent of this node, and ``node`` all nodes."""
 
     resource: Resource
     level: Level
@@ -97,6 +97,7 @@ def _or_token(peer: Peer, right: str) -> Only:
 
 
 SERVER: Final = Only(Peer.SERVER)
+_REPLICAS: Final = _or_token(Peer.AGENT, "node:read")
 READ, WRITE, OPERATOR = Operation.READ, Operation.WRITE, Operation.OPERATOR
 BY_REQUEST: Final = ""
 """The HTTP requests depend on the message. A function in ``http_counterparts`` finds them."""
@@ -127,9 +128,9 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     "rostra.v1.GossipService": {
         # Every agent gets members, coordinates and events by gossip, so an agent's certificate reads nothing new.
         "GetStatus": Row(Token("agent:read"), None, Only(Peer.AGENT), "GET /v1/agent/self"),
-        "ListMembers": Row(Token("node:read"), None, Only(Peer.AGENT), "GET /v1/agent/members"),
-        "WatchMembers": Row(Token("node:read on all"), None, Only(Peer.AGENT), "GET /v1/agent/members"),
-        "ListCoordinates": Row(Token("node:read"), None, Only(Peer.AGENT), "GET /v1/coordinate/nodes, GET /v1/coordinate/datacenters"),
+        "ListMembers": Row(Token("node:read"), _REPLICAS, Only(Peer.AGENT), "GET /v1/agent/members"),
+        "WatchMembers": Row(Token("node:read on all"), _REPLICAS, Only(Peer.AGENT), "GET /v1/agent/members"),
+        "ListCoordinates": Row(Token("node:read"), _REPLICAS, Only(Peer.AGENT), "GET /v1/coordinate/nodes, GET /v1/coordinate/datacenters"),
         "WatchUserEvents": Row(Token("event:read on all"), None, Only(Peer.AGENT), "GET /v1/event/list"),
         "Join": Row(None, None, _or_token(Peer.NODE, "agent:write")),
         "Leave": Row(None, None, _or_token(Peer.NODE, "agent:write")),

@@ -31,7 +31,7 @@ def test_an_upstream_is_the_socket_in_the_data_folder_unless_given(loaded: Calla
 
 @pytest.mark.parametrize(
     ("role", "needs"),
-    [("gossip", ""), ("consensus", "gossip"), ("catalog", "consensus gossip"), ("dns", "catalog"), ("gateway", "catalog gossip local"),
+    [("gossip", ""), ("consensus", "gossip"), ("catalog", "consensus gossip"), ("dns", "catalog"), ("gateway", "catalog"),
      ("local", "catalog gossip")],
 )  # fmt: skip
 def test_a_role_alone_is_told_which_upstreams_it_lacks(

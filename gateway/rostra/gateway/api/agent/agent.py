@@ -16,6 +16,7 @@ from rostra.common.access.operations import GossipOperation
 from rostra.common.filters import MEMBER, compile_filter
 from rostra.common.model.catalog import NO_SEGMENT
 from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.members import Member
 from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.gossip import LAN, WAN
 from rostra.common.telemetry.consul_names import NO_OTHERS, exposition
@@ -75,8 +76,7 @@ class AgentEndpoints(Subject):
         """``DebugConfig`` is the effective configuration with masked secrets. Only its fields with Consul's names are stable."""
         description = await self._backends.agent.get_self()
         identity = description.identity
-        members, _ = await self._backends.gossip.list_members(name=identity.name)
-        member = next((each for each in members if each.name == identity.name), None)
+        member, coordinate = await self._in_gossip(identity.name)
         configuration = msgspec.json.decode(description.config_json)
         if member is not None:  # gossip decides it, perhaps in another process
             configuration["AdvertiseAddrLAN"] = member.address
@@ -87,7 +87,7 @@ class AgentEndpoints(Subject):
         record = SelfRecord(
             config=ConfigRecord(identity.datacenter, primary, identity.name, identity.id, identity.server, **versions),
             debug_config=configuration,
-            coord=coordinate_record((await self._backends.gossip.list_coordinates(name=identity.name)).get(identity.name, Coordinate())),
+            coord=coordinate_record(coordinate),
             member=own_record(member) if member else None,
             stats={**description.stats, "build": {**description.stats.get("build", {}), **versions}},
             meta={**NO_SEGMENT, **(configuration.get("node_meta") or {})},
@@ -150,6 +150,8 @@ class AgentEndpoints(Subject):
 
     async def monitor(self, request: Request) -> StreamedAnswer:
         """Streams new log lines until the client disconnects."""
+        if self._backends.replica is not None:  # the stream could refuse only after the status is sent
+            raise HttpError(501, "this gateway is a replica: read the output of its process, or send this request to an agent")
         level = request.parameters.get("loglevel") or "info"
         if level.lower() not in LOG_LEVELS:
             raise HttpError(400, f"Bad request: Unknown log level: {level}")
@@ -173,6 +175,14 @@ class AgentEndpoints(Subject):
             raise HttpError(404, str(error)) from None
         self._require_reached()
         return DONE
+
+    async def _in_gossip(self, node: str) -> tuple[Member | None, Coordinate]:
+        """The member and the coordinate of this node. A replica needs no server for them."""
+        if self._backends.replica is not None:
+            return self._backends.replica.member, Coordinate()
+        members, _ = await self._backends.gossip.list_members(name=node)
+        coordinates = await self._backends.gossip.list_coordinates(name=node)
+        return next((each for each in members if each.name == node), None), coordinates.get(node, Coordinate())
 
     def _require_reached(self) -> None:
         """The other processes cannot name this one as missed if gossip has never accepted it."""

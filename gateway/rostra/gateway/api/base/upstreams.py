@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from rostra.common.access.operations import GossipOperation
 from rostra.common.model.authorities import Authorities
+from rostra.common.model.members import Member
 from rostra.common.model.processes import NodeProcess
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
@@ -57,6 +58,19 @@ class OwnTokens(Protocol):
     def for_dns(self) -> str: ...
 
 
+class Replica(Protocol):
+    """A gateway that belongs to no node."""
+
+    @property
+    def member(self) -> Member:
+        """This process in the form of a member, although gossip does not know it."""
+        ...
+
+    async def server_node(self) -> str:
+        """The name of the server that this process uses now."""
+        ...
+
+
 class Backends(Struct, frozen=True, kw_only=True):
     """Everything that the endpoints call. The clients from ``catalog`` on ask the servers; their method ``of`` names another datacenter."""
 
@@ -85,6 +99,8 @@ class Backends(Struct, frozen=True, kw_only=True):
     """Returns the processes of this node, from memory. It checks no right."""
     tokens: OwnTokens | None = None
     """None: this process has no ``acl`` block."""
+    replica: Replica | None = None
+    """None: this gateway belongs to a node."""
     unreached: Callable[[], str] = lambda: ""
     """Returns why this process reaches no catalog; empty: it reaches one."""
     other_metrics: Callable[[], Awaitable[OtherMetrics]] | None = None

@@ -37,7 +37,9 @@ class SessionEndpoints(Subject):
         ]
 
     async def create(self, request: Request) -> Answer:
-        session = new_session(request.body, self._settings.node_name)
+        """At a replica, the default node is a server, as with a balancer in front of Consul's servers."""
+        replica = self._backends.replica
+        session = new_session(request.body, self._settings.node_name if replica is None else await replica.server_node())
         session_id, _ = await refused_as_in_consul(self._backends.sessions.of(self._other(request)).create(session))
         return self._json(request, {"ID": session_id})
 

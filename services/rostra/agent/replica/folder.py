@@ -1,0 +1,51 @@
+"""The private folder in which a replica of a secure cluster keeps its key, certificate and token while it runs."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+from rostra.agent.config.replica import FOLDER_PREFIX
+from rostra.common.durable import make_folder
+from rostra.errors import RostraError
+
+
+@contextlib.contextmanager
+def temporary_folder(path: Path) -> Iterator[None]:
+    """Creates the folder, and removes it at the end. Also removes the folders that killed replicas have left beside it."""
+    try:
+        make_folder(path.parent)
+        path.mkdir(mode=0o700)
+    except OSError as error:
+        advice = "name a writable folder with -data-dir or TMPDIR"
+        raise RostraError(f"a replica cannot keep its certificate in {path.parent}: {error.strerror}: {advice}") from None
+    with _locked(path):
+        _remove_abandoned(path.parent)
+        try:
+            yield
+        finally:
+            shutil.rmtree(path, ignore_errors=True)
+
+
+def _remove_abandoned(parent: Path) -> None:
+    """Removes this user's folders that no process has locked. An empty one stays, because its process may be about to lock it."""
+    for folder in parent.glob(FOLDER_PREFIX + "[0-9a-f]" * 8):
+        with contextlib.suppress(OSError):
+            if folder.lstat().st_uid == os.geteuid() and any(folder.iterdir()):
+                with _locked(folder):
+                    shutil.rmtree(folder)
+
+
+@contextlib.contextmanager
+def _locked(folder: Path) -> Iterator[None]:
+    """Holds the lock of the folder itself. Raises ``OSError`` if it is taken."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        yield
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,75 @@
+"""GossipService in a process without gossip: members and coordinates come from the server port of a server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
+from typing import Any, Final, TypeVar
+
+from rostra.common.role_clients.calls import answer_of, messages_of
+from rostra.common.rpc.caller import acting_for
+from rostra.errors import PermissionDenied, Unavailable, Unsupported
+from rostra.v1 import gossip_pb2
+from rostra.v1.gossip_pb2_grpc import GossipServiceStub
+from rostra.views.connection import Connection
+from rostra.views.failover import Reason
+from rostra.views.servers import Servers
+from rostra.views.upstreams import Upstreams
+
+T = TypeVar("T")
+
+ATTEMPT_S: Final = 1.5
+"""How long the gossip of one server is waited for, if there is another one to ask."""
+NEEDS_TOKEN: Final = "a replica reads the members with an agent's certificate, or with an acl.tokens.agent that has node:read on all nodes"  # noqa: S105
+
+
+class ServersGossip:
+    """Asks the server of the views, and the others if its gossip does not answer. Like the gossip role, it shows everything: its callers
+    leave out what a client may not read. ``own_token`` returns the token of this process."""
+
+    def __init__(self, servers: Servers, upstreams: Upstreams, own_token: Callable[[], str]) -> None:
+        self._servers = servers
+        self._upstreams = upstreams
+        self._own_token = own_token
+
+    async def ListMembers(self, request: gossip_pb2.ListMembersRequest, context: Any) -> gossip_pb2.ListMembersResponse:
+        connection = await self._servers.connection()
+        return await self._first_answer(connection, lambda stub: answer_of(stub.ListMembers(request, timeout=self._servers.hold_s)))
+
+    async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
+        connection = await self._servers.connection()
+        return await self._first_answer(connection, lambda stub: answer_of(stub.ListCoordinates(request, timeout=self._servers.hold_s)))
+
+    async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
+        """Passes a server's stream on. It ends with ``Unavailable`` when the views move, because only they notice a frozen server."""
+
+        async def begin(stub: Any) -> tuple[Any, AsyncGenerator[Any, None]]:
+            messages = messages_of(stub.WatchMembers, request)
+            return await anext(messages, None), messages
+
+        connection = await self._servers.connection()
+        message, messages = await self._first_answer(connection, begin)
+        async with aclosing(messages):
+            while message is not None:
+                yield message
+                message = await connection.follow(anext(messages, None), min(Reason))
+
+    async def _first_answer(self, connection: Connection, ask: Callable[[Any], Awaitable[T]]) -> T:
+        first = connection.upstream
+        servers = [first, *(each for each in self._upstreams.candidates() if each.address != first.address)]
+        failures, without_service = [], []
+        for server in servers:
+            try:
+                with acting_for(self._own_token()):
+                    async with asyncio.timeout(self._servers.hold_s if server is servers[-1] else ATTEMPT_S):
+                        return await ask(GossipServiceStub(server.channel))
+            except Unsupported:
+                without_service.append(server.address)
+            except PermissionDenied as error:
+                raise PermissionDenied(f"{error}; {NEEDS_TOKEN}") from None
+            except (Unavailable, TimeoutError) as error:
+                failures.append(f"{server.address}: {str(error) or 'no answer in time'}")
+        if without_service:
+            raise Unsupported(f"no members at {', '.join(without_service)}: a replica needs the server port of rostra 0.6 or later")
+        raise Unavailable(f"the gossip of no server answers: {'; '.join(failures[:3])}")

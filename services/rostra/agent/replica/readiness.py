@@ -1,0 +1,88 @@
+"""When a replica is ready: from the moment that it has caught up until SIGTERM. It stays ready without servers, because an outage would
+otherwise take all replicas, and their stale answers, out of the balancer."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from rostra.agent.process import Role
+from rostra.agent.replica.servers import ServersOfReplica
+from rostra.common.part import Part
+from rostra.errors import RostraError, Unavailable
+from rostra.views.connection import Connection
+from rostra.views.failover import Reason
+from rostra.views.hub import Hub
+
+log = logging.getLogger("rostra.agent")
+
+FIRST_WORD_S: Final = 2.0
+"""A replica that is not ready after this time logs why. It repeats that each ``REPEAT_S``, and if the reason changes."""
+REPEAT_S: Final = 30.0
+
+
+class Readiness(Part):
+    """``parts`` are those of the process. After SIGTERM, ``on_drain`` is called, and the replica still answers for ``drain_s``."""
+
+    name = "replica"
+
+    def __init__(
+        self, hub: Hub, servers: ServersOfReplica, parts: Sequence[Role], datacenter: str, drain_s: float, on_drain: Callable[[], None]
+    ) -> None:
+        self._hub = hub
+        self._servers = servers
+        self._parts = parts
+        self._datacenter = datacenter
+        self._drain_s = drain_s
+        self._on_drain = on_drain
+        self._has_server = False
+        self._is_draining = False
+
+    @property
+    def ready(self) -> bool:
+        return self._has_server and not self._is_draining
+
+    async def run(self) -> None:
+        """Raises ``RostraError`` if the servers are those of another datacenter."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._explain_wait(), name="why the replica waits")
+            while True:
+                connection = await self._hub.connected()
+                self._check_datacenter(connection)
+                self._has_server = True
+                with contextlib.suppress(Unavailable):  # the views have left this server
+                    await connection.follow(asyncio.Event().wait(), min(Reason))
+
+    async def drain(self) -> None:
+        """Becomes unready, and returns when a balancer has had the time to notice."""
+        self._is_draining = True
+        if self._has_server:
+            log.info("draining: not ready, but still answering", extra={"seconds": self._drain_s})
+            self._on_drain()
+            await asyncio.sleep(self._drain_s)
+
+    def _check_datacenter(self, connection: Connection) -> None:
+        if (theirs := connection.server.datacenter) != self._datacenter:
+            where = f"the server at {connection.upstream.address} is in datacenter {theirs}, and this replica in {self._datacenter}"
+            raise RostraError(f"{where}: add -datacenter={theirs}, or change -servers")
+
+    async def _explain_wait(self) -> None:
+        clock = asyncio.get_running_loop().time
+        logged, logged_at = "", 0.0
+        await asyncio.sleep(FIRST_WORD_S)
+        while not self._is_draining and (reason := self._hindrance()):
+            if reason != logged or clock() - logged_at >= REPEAT_S:
+                log.warning("this replica is not ready", extra={"reason": reason})
+                logged, logged_at = reason, clock()
+            await asyncio.sleep(FIRST_WORD_S)
+
+    def _hindrance(self) -> str:
+        waiting = [part.name for part in self._parts if not part.ready]
+        if not waiting:
+            return ""
+        if self._hub.connection is None or not self._hub.contact.caught_up:
+            return str(self._hub.no_leader_error())
+        return self._servers.hindrance or f"it waits for {', '.join(waiting)}; dns needs a token that the servers know"

@@ -1,0 +1,120 @@
+"""The servers of a replica: those that ``-servers`` leads to, and those in their member list."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from rostra.agent.upstream.members import RETRY_S, ServersByGossip
+from rostra.common.model.identity import Identity
+from rostra.common.model.servers import cluster_tag
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.channels import Connector
+from rostra.errors import BadRequest, NoLeader, NoServers, NotServed, PermissionDenied, RostraError, Unsupported
+from rostra.gossip.joining import resolve
+from rostra.views.upstreams import Upstream
+
+log = logging.getLogger("rostra.agent")
+
+RESOLVE_S: Final = 1.0
+"""Interval of the look-ups while no server answers."""
+
+
+class ServersOfReplica(ServersByGossip):
+    """The catalogs of a replica. ``entries`` are those of ``-servers``, and ``port`` is for an entry without one. ``is_served`` tells
+    whether the views have a server that knows a leader."""
+
+    def __init__(
+        self,
+        gossip: GossipClient,
+        identity: Identity,
+        connector: Connector,
+        entries: Sequence[str],
+        port: int,
+        is_served: Callable[[], bool],
+    ) -> None:
+        super().__init__(gossip, identity, connector, entries)
+        self.hindrance = "no server has listed the members yet"
+        """Why the servers may be of no use to a replica. It is empty from the first sign that they are not too old."""
+        self._port = port
+        self._is_served = is_served
+        self._resolved: dict[str, list[str]] = {}
+        """The last addresses of each entry."""
+        self._unresolved: dict[str, str] = {}
+        """Why the last look-up of an entry has failed."""
+        self._unlisted: dict[str, Upstream] = {}
+        """The resolved addresses that the member list has not had since, such as that of a balancer."""
+        self._refusal = ""
+
+    @property
+    def ready(self) -> bool:
+        return not self.hindrance
+
+    def candidates(self) -> Sequence[Upstream]:
+        return tuple((self._unlisted | self._upstreams).values())
+
+    def sought(self) -> Sequence[str]:
+        return [self._unresolved.get(entry, entry) for entry in self._joins]
+
+    async def start(self) -> None:
+        """Resolves the entries before the views look for a server. A resolver that hangs does not keep the ports closed."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(RESOLVE_S):
+                await asyncio.gather(*map(self._resolve, self._joins))
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            for entry in self._joins:
+                tasks.create_task(self._keep_resolving(entry), name=f"resolve {entry}")
+            while True:
+                await self._follow_members()
+                await asyncio.sleep(RETRY_S)
+
+    async def _follow_members(self) -> None:
+        try:
+            async for event in self._gossip.watch_members():
+                self._take(event)
+                self.hindrance = self._refusal = ""
+                for address in self._tags:
+                    self._unlisted.pop(address, None)
+        except Unsupported as error:
+            self.hindrance = self.hindrance and str(error)
+        except (NoLeader, NoServers):
+            pass  # no server was asked
+        except RostraError as error:
+            self.hindrance = ""  # the catalog is of use without gossip
+            if isinstance(error, PermissionDenied) and str(error) != self._refusal:
+                self._refusal = str(error)
+                log.warning("this replica knows only the servers of -servers", extra={"reason": error})
+
+    async def _keep_resolving(self, entry: str) -> None:
+        while True:
+            await asyncio.sleep(RESOLVE_S)
+            if self.hindrance or not self._is_served():
+                await self._resolve(entry)
+
+    async def _resolve(self, entry: str) -> None:
+        """Looks up all addresses of an entry. If that fails, the last ones stay."""
+        try:
+            self._resolved[entry] = [str(address) for address in await resolve(entry, self._port)]
+            self._unresolved.pop(entry, None)
+        except BadRequest as error:
+            self._unresolved[entry] = f"{entry}: {error}"
+        known = self._unlisted | self._upstreams
+        self._unlisted = {
+            address: known.get(address) or Upstream(address, self._connector.connect(address), partial(self._check_cluster, address))
+            for addresses in self._resolved.values()
+            for address in addresses
+        }
+
+    def _check_cluster(self, address: str, cluster_id: str) -> None:
+        """Refuses a server of another cluster, which may have got the address of a former server. Only ``-servers`` leads to another
+        cluster, such as one that was restored from a backup, and only while the present one does not answer."""
+        said = cluster_tag(cluster_id)
+        if self._cluster not in ("", said) and (self._is_served() or address not in self._unlisted):
+            raise NotServed(f"the server at {address} is of cluster {said}, this replica is of cluster {self._cluster}")
+        self._cluster = said

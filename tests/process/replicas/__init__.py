@@ -1,0 +1,1 @@
+"""DNS and the gateway as replicas, with real servers."""
