@@ -116,13 +116,6 @@ def _show(status: Status) -> None:
     if status["services"]:
         print_text("\n")
         print_table(_services(status["services"]), COLOURS)
-
-
-def _services(processes: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
-    """The table of the processes, with their hosts if these differ."""
-    if len({each["host"] for each in processes if each["host"]}) < 2:
-        return [SERVICES, *map(_service, processes)]
-    return [(*SERVICES, "Host"), *((*_service(each), each["host"] or "-") for each in processes)]
     if status.get("replicas"):
         _show_replicas(status["replicas"], status["now_ms"])
 
@@ -136,6 +129,13 @@ def _show_replicas(replicas: Sequence[Mapping[str, Any]], now_ms: int) -> None:
     print_table(rows)
     if len(replicas) > MOST_REPLICAS:
         print_text(f"rostra node list shows all {len(replicas):,}.\n")
+
+
+def _services(processes: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
+    """The table of the processes, with their hosts if these differ."""
+    if len({each["host"] for each in processes if each["host"]}) < 2:
+        return [SERVICES, *map(_service, processes)]
+    return [(*SERVICES, "Host"), *((*_service(each), each["host"] or "-") for each in processes)]
 
 
 def _service(process: Mapping[str, Any]) -> list[str]:

@@ -1,0 +1,241 @@
+"""Servers whose gossip, consensus and catalog each have an address and a folder of their own."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import shutil
+import socket
+from contextlib import ExitStack
+
+import pytest
+
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
+from ..deploy.previous import NoHistory, last_version, prepared_version
+from ..harness.deployment import FAST, Deployment
+from ..harness.split import PARTS, SplitServer
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
+
+SOON_S = 40.0
+EAGER = "-retry-interval=500ms"
+
+
+class Site:
+    """Makes nodes on addresses of their own, and ends them."""
+
+    def __init__(self, folder, stack):
+        self._folder, self._stack = folder, stack
+        self._hosts = (f"127.6.60.{number}" for number in itertools.count(1))
+
+    def split(self, name, *flags):
+        return self.keep(SplitServer(self._folder / name, name, [next(self._hosts) for _ in PARTS], EAGER, *flags))
+
+    def agent(self, name, *flags, commands=("agent",)):
+        host, ports, folder = next(self._hosts), Ports.free(), self._folder / name
+        own = [f"-node={name}", f"-bind={host}", f"-data-dir={folder}/data", EAGER, *FAST, *ports.flags(), *flags]
+        return self.keep(Deployment(folder, name, ports, {each: [each, *own] for each in commands}, folder / "data", host))
+
+    def keep(self, node):
+        self._stack.callback(lambda: print(f"=== {node.node}\n{node.output}"))
+        self._stack.callback(node.stop)
+        return node
+
+
+@pytest.fixture
+def site(tmp_path):
+    with ExitStack() as stack:
+        yield Site(tmp_path, stack)
+
+
+@pytest.fixture
+def version_0_5():
+    try:
+        return prepared_version(last_version())
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+
+
+def join(node):
+    return f"-retry-join={node.address}:{node.ports.serf_lan}"
+
+
+def verdicts(node):
+    return {each["subject"]: each for each in node.api.get("/v1/console/status").json()["verdicts"]}
+
+
+def wait_until_well(node):
+    def is_well():
+        assert [each for each in verdicts(node).values() if each["state"] != "passing"] == []
+        return True
+
+    eventually(is_well, SOON_S, f"{node.node} is well")
+
+
+def wait_for_verdict(node, subject, state, words):
+    def is_there():
+        verdict = verdicts(node)[subject]
+        assert (verdict["state"], words in verdict["text"]) == (state, True), verdict
+        return True
+
+    eventually(is_there, SOON_S, f"{subject} is {state}")
+
+
+def announced(node, name, query=""):
+    return next(each["Tags"].get("rpc_host") for each in node.api.get(f"/v1/agent/members{query}").json() if each["Name"] == name)
+
+
+def peers(node):
+    return sorted(node.api.get("/v1/status/peers").json())
+
+
+def write_and_read(node, key, query=""):
+    eventually(lambda: node.api.put(f"/v1/kv/{key}{query}", key).is_success, SOON_S, f"{node.node} writes {key}")
+    assert node.api.get(f"/v1/kv/{key}{query}").json()[0]["Key"] == key
+
+
+def refusal(process):
+    assert process.wait(SOON_S) == 1
+    return process.output
+
+
+def test_three_split_servers_serve_a_client_and_another_datacenter_while_any_host_is_lost(site):
+    first = site.split("s1", "-bootstrap-expect=3")
+    servers = [first, *(site.split(name, "-bootstrap-expect=3", join(first)) for name in ("s2", "s3"))]
+    for server in servers:
+        server.launch()
+    client = site.agent("c1", join(first))
+    client.start(SOON_S)
+    addresses = sorted(each.server_address for each in servers)
+    assert peers(client) == addresses
+    wait_until_well(first)
+    assert f"the log in {first.folders['consensus']} on " in verdicts(first)["disk"]["text"]
+
+    far = site.agent("far", "-server", "-bootstrap", "-datacenter=dc2", f"-retry-join-wan={first.address}:{first.ports.serf_wan}")
+    far.start(SOON_S)
+    write_and_read(far, "from-afar", "?dc=dc1")
+
+    leader = next(each for each in servers if each.server_address == client.api.get("/v1/status/leader").json())
+    for part in PARTS:
+        leader.running[part].kill()
+        write_and_read(client, f"without-{part}")
+        leader.start(SOON_S)
+    wait_until_well(client)
+    assert peers(client) == addresses
+
+
+def test_gossip_remembers_the_host_until_the_server_is_whole_again(site):
+    server = site.split("s1", "-bootstrap")
+    server.start(SOON_S)
+    write_and_read(server, "kept")
+    file = server.data / "roles.json"
+    eventually(lambda: "hosts" in json.loads(file.read_text()), SOON_S, "gossip has stored the host")
+    server.kill()
+    server.bring_back("gossip")
+    assert announced(server, "s1") == announced(server, "s1.dc1", "?wan=1") == server.hosts["consensus"]
+
+    server.kill()
+    server.running.clear()
+    shutil.move(server.folders["consensus"] / "consensus", server.data)
+    own = [f"-data-dir={server.data}", f"-bind={server.address}", f"-client={server.address}"]
+    server.commands = {"gossip": ["agent", "-server", *own, *server.shared]}
+    server.start(SOON_S)
+    assert announced(server, "s1") is announced(server, "s1.dc1", "?wan=1") is None
+    eventually(lambda: peers(server) == [f"{server.address}:{server.ports.server}"], SOON_S, "Raft has the address of gossip")
+    assert server.api.get("/v1/kv/kept").is_success
+    assert "hosts" not in json.loads(file.read_text())
+
+
+def test_processes_start_while_gossip_is_down_and_follow_it_when_it_is_back(site, tmp_path):
+    server = site.split("s1", "-bootstrap")
+    server.launch()
+    client = site.agent("c1", join(server), commands=("gossip", "local", "dns", "gateway"))
+    client.start(SOON_S)
+    stored = {client.data / "dns.identity": "servers", client.data / "gateway.identity": "servers"}
+    stored[server.folders["consensus"] / "consensus.identity"] = "has_log"
+    eventually(lambda: all(json.loads(file.read_text())[key] for file, key in stored.items()), SOON_S, "the processes know their node")
+    client.kill()
+    server.kill()
+
+    ports, doors = Ports.free(), server.doors
+    flags = [f"-gossip={doors['gossip']}", f"-local={doors['gossip']}", f"-catalog={doors['catalog']}", *ports.flags()]
+    without_folder = site.keep(Deployment(tmp_path / "bare", "s1", ports, {"gateway": ["gateway", *flags]}))
+    for node, name in ((server, "consensus"), (server, "catalog"), (client, "dns"), (client, "gateway"), (without_folder, "gateway")):
+        node.start_one(name)
+    write_and_read(client, "without-gossip")
+    write_and_read(without_folder, "without-a-folder")
+    eventually(lambda: client.dns.addresses("s1.node.consul") == [server.address], SOON_S, "DNS answers")
+
+    server.start(SOON_S)
+    eventually(lambda: without_folder.api.get("/v1/console/status").json()["node"] == "s1", SOON_S)
+    without_folder.assert_alive()
+    assert "starts again" not in server.output
+
+
+def test_a_split_that_cannot_work_exits_and_names_the_flag(site):
+    lacking = [("consensus", "-advertise"), ("consensus", "-catalog"), ("catalog", "-consensus"), ("gossip", "-catalog")]
+    servers = [site.split(f"s{number}", "-bootstrap-expect=3") for number in range(len(lacking))]
+    for server, (part, flag) in zip(servers, lacking, strict=True):
+        server.commands[part] = server.command(part, without=flag)
+        server.launch()
+    alone = site.split("alone")
+    alone.commands["catalog"] = alone.command("catalog", without="-gossip")
+    alone.start_one("catalog").wait_for_line(r"WARN.*waiting for gossip.* -gossip", SOON_S)
+    for server, (part, flag) in zip(servers, lacking, strict=True):
+        output = refusal(server.running[part])
+        assert f"{flag} is missing" in output
+        assert flag == "-advertise" or f"{flag} {server.doors[flag[1:]]}" in output
+
+
+def test_a_server_is_well_only_if_a_read_through_its_announced_port_succeeds(site):
+    """All three layouts served their own node in version 0.5, so they must keep doing that."""
+    misplaced, cut = site.split("misplaced", "-bootstrap"), site.split("cut", "-bootstrap-expect=2")
+    misplaced.commands["consensus"] = misplaced.command("consensus", without="-advertise")
+    cut.hosts["consensus"] = cut.address
+    cut.commands["consensus"] = cut.command("consensus", without="-catalog")
+    other = site.agent("other", "-server", "-bootstrap-expect=2", join(cut))
+    behind_nat = site.agent("nat", "-server", "-bootstrap", "-advertise=127.6.61.1")
+    behind_nat.start_one("agent")
+    misplaced.launch()
+    cut.launch()
+    other.start(SOON_S)
+    write_and_read(misplaced, "served")
+    write_and_read(cut, "served")
+
+    wait_for_verdict(misplaced, "services", "warning", "give consensus -advertise")
+    wait_for_verdict(misplaced, "network", "critical", f"{misplaced.address}:{misplaced.ports.server} cannot be reached")
+    wait_for_verdict(cut, "network", "critical", "check -catalog")
+    cut.running["consensus"].wait_for_line(f"waiting for catalog.*-catalog {cut.doors['catalog']}", SOON_S)
+    wait_for_verdict(other, "network", "warning", "cut: A read through")
+    wait_for_verdict(other, "servers", "warning", "a read through its announced port fails")
+    wait_for_verdict(behind_nat, "network", "critical", "check -advertise")
+
+    with socket.create_connection((behind_nat.address, behind_nat.ports.server)):
+        for server in (misplaced, cut):
+            server.running["consensus"].kill()
+            server.commands["consensus"] = server.command("consensus")
+            server.launch()
+        for node in (behind_nat, misplaced, cut, other):
+            wait_until_well(node)
+
+
+def test_consensus_takes_its_own_host_only_when_no_server_is_of_version_0_5(site, version_0_5):
+    whole = site.agent("whole", "-server", "-bootstrap")
+    client = site.agent("old-client", join(whole))
+    present, whole.program, client.program = whole.program, version_0_5, version_0_5
+    whole.start(SOON_S)
+    server = site.split("s2", join(whole))
+    server.launch()
+    assert "First upgrade or remove whole" in refusal(server.running["consensus"])
+    assert len(peers(whole)) == 1
+
+    whole.kill()
+    whole.program = present
+    whole.start(SOON_S)
+    eventually(lambda: "rostra.0.5." not in server.api.get("/v1/agent/members").text, SOON_S, "gossip shows the new version")
+    server.start(SOON_S)
+    client.start(SOON_S)
+    write_and_read(client, "through-the-whole-server")
+    wait_for_verdict(server, "servers", "warning", "cannot use them: old-client")
