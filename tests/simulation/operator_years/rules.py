@@ -1,4 +1,4 @@
-"""The four rules. Each function returns what contradicts its rule, or an empty text."""
+"""The five rules. Each function returns what contradicts its rule, or an empty text."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ RETURNS = "an honest node does not return"
 GAINS = "a removed machine gains something"
 RECOVERS = "the recipe for a total loss does not bring this cluster back"
 GRANTS = "a client has other policies than the operator gave it"
+FOLLOWS = "a replica does not follow its record"
 COMMAND = "a command of the guides fails"
 BUG = "the product raises an unexpected error"
 
@@ -76,8 +77,8 @@ def gain_of(outcast, state):
 
 
 def essentials(secrets, tokens):
-    """What rule 3 is about. Tokens that expire are left to rule 2."""
-    lasting = [each for each in tokens if not each.expiration_time_ns]
+    """What rule 3 is about. Tokens that expire are left to rule 2. A replica is admitted again at its next start."""
+    lasting = [each for each in tokens if not each.expiration_time_ns and not each.is_edge]
     return {
         "the CA": (secrets.authority, secrets.authority_key),
         "the gossip keys": secrets.gossip_keys,
@@ -100,3 +101,19 @@ def wrong_policies(name, given, access):
     record = access.member(name)
     found = {policy.name for link in record.policies if (policy := access.policies.get(link.id))} if record else given
     return "" if found == given else f"{name} has {sorted(found)}, not {sorted(given)}"
+
+
+def not_following(replica, leader):
+    """Rule 5: a connected replica has the present CA and a fresh certificate while it has a record, and otherwise exits."""
+    process, name, access = replica.agent, replica.name, leader.state.access
+    if replica.exit is not None:
+        return "" if replica.may_exit and "is no member" in str(replica.exit) else f"{name} exits: {replica.exit!r}"
+    if replica.is_cut_off:
+        return ""
+    if not process.is_started or (record := access.member(name)) is None or not record.is_edge:
+        return f"{name} runs without the record of a replica"
+    if process.material.authorities.decode() != "".join(access.heritage.trusted) or not replica.connects_to(leader.machine):
+        return f"{name} and the leader do not trust each other by the present CA"
+    return (
+        f"{name} has not renewed its certificate" if process.material.lifetimes[0].is_due(datetime.fromtimestamp(time.time(), UTC)) else ""
+    )

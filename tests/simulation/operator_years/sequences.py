@@ -54,6 +54,14 @@ def draw(seed):
             concerned = own_servers if verb == "lose-all" else [argument]
             gone = concerned if verb in ("remove", "steal") else concerned[1:] if argument == "removed" else []
             known, away = [each for each in known if each not in gone], [each for each in away if each not in concerned]
+    return _with_replicas(commands, rng)
+
+
+def _with_replicas(commands, rng):
+    """Replicas change nothing for the other commands, so theirs can stand anywhere."""
+    for command in rng.sample(("scale 1", "scale 3", "cut-replica", "remove-replica"), 2):
+        commands.insert(rng.randint(1, len(commands)), command)
+    commands.insert(rng.randint(1, 3), "scale 2")
     return commands
 
 

@@ -20,9 +20,11 @@ from rostra.errors import RostraError
 
 from . import product
 from .outcasts import Outcast
+from .replicas import Replica
 from .rules import (
     BUG,
     COMMAND,
+    FOLLOWS,
     GAINS,
     GRANTS,
     RECOVERS,
@@ -31,6 +33,7 @@ from .rules import (
     essentials,
     gain_of,
     not_back,
+    not_following,
     not_recovered,
     require,
     wrong_policies,
@@ -40,6 +43,7 @@ from .site import Machine
 SERVERS = ("s1", "s2", "s3")
 CLIENTS = ("c1", "c2", "c3")
 ADDRESSES = {name: f"10.0.0.{number}" for number, name in enumerate((*SERVERS, *CLIENTS), 1)}
+EDGE_INVITE = "edge.invite"
 PATIENCE_S = 120.0
 STEP_S = 0.25
 MAX_BRIDGES = 6
@@ -55,6 +59,8 @@ class Years:
         self.site = site
         self.machines = {}
         self.outcasts = []
+        self.replicas = []
+        self.server_flags = []
         self.secrets = site.folder / "secrets"
         self.place = site.folder / "backups"
         self.key_file = self.secrets / "backup.key"
@@ -90,6 +96,8 @@ class Years:
         self.site.say("===== the end")
         for name in self.machines:
             self.on(name)
+        for replica in self.replicas:
+            replica.is_cut_off = False
         self.settle()
         self.check_outcasts()
         self._wait_for_backup()
@@ -235,6 +243,33 @@ class Years:
             self.on(name)
         self._wait_until_admitted(machine)
 
+    def scale(self, count):
+        """Starts replicas, also in place of those that have exited, or kills the newest."""
+        if not self._choose_desk():
+            return
+        self.settle()
+        if not self._admits_replicas():
+            (self.secrets / EDGE_INVITE).write_text(self._rostra("invite", "-edge", "-ttl", "never"))
+        self.replicas = [each for each in self.replicas if each.exit is None]
+        while len(self.replicas) > int(count):
+            self.replicas.pop().stop()
+        while len(self.replicas) < int(count):
+            self.replicas.append(Replica(self.site, [ADDRESSES[each] for each in SERVERS], self.secrets / EDGE_INVITE))
+            self.replicas[-1].start()
+        self.settle()
+
+    def cut_replica(self):
+        """Cuts the oldest replica off until the end."""
+        for replica in self.replicas[:1]:
+            replica.is_cut_off = True
+
+    def remove_replica(self):
+        """Removes the newest replica while it runs."""
+        for replica in self._admitted_replicas()[-1:] if self._choose_desk() else ():
+            replica.may_exit = True
+            said = self._rostra("node", "remove", replica.name)
+            require(COMMAND, said if "gossip" in said else "")
+
     def init_again(self):
         """By mistake, a spare server is told to begin a cluster. It must exit."""
         spare = Machine(self.site, "spare", "10.0.0.99")
@@ -253,6 +288,8 @@ class Years:
         self._wait_for_backup()
         before, (first, *rest) = self._essentials(), [each.name for each in self._servers]
         newest, is_file_valid = product.read_backup(self.place, self.key_file)[0], self._is_valid_for(first)
+        for replica in self.replicas:  # no backup follows them
+            replica.may_exit = True
         for each in self._servers:
             each.lose_disk()
             del self.machines[each.name]
@@ -298,7 +335,7 @@ class Years:
     # The rules
 
     def settle(self, *, needs_leader=False):
-        """Rule 1. Nothing can return while most voters are away."""
+        """Rules 1 and 5. Nothing can return while most voters are away."""
 
         def missing():
             if (leader := self._leader) is None:
@@ -310,6 +347,9 @@ class Years:
             return "a change of secrets does not finish" if is_changing and all(map(_is_present, self._servers)) else ""
 
         self._wait_until(RETURNS, missing)
+        self._wait_until(
+            FOLLOWS, lambda: self._leader and next(filter(None, (not_following(each, self._leader) for each in self.replicas)), "")
+        )
 
     def check_outcasts(self):
         """Rule 2."""
@@ -404,8 +444,21 @@ class Years:
             raise Broken(COMMAND, f"rostra {' '.join(map(str, arguments))}: {error}") from None
 
     def _rotate_all(self, *flags):
-        self._rostra("rotate", "all", *flags, "-keep", ",".join(self.machines), "-yes", self.secrets)
+        """Keeps only the oldest replica."""
+        replicas = self._admitted_replicas()
+        for replica in replicas[1:]:
+            replica.may_exit = True
+        kept = [*self.machines, *(each.name for each in replicas[:1])]
+        self._rostra("rotate", "all", *flags, "-keep", ",".join(kept), "-yes", self.secrets)
         self._hand_out("cluster.json", "invite")
+        require(COMMAND, f"rotate all leaves no valid {EDGE_INVITE}" if replicas and not self._admits_replicas() else "")
+
+    def _admitted_replicas(self):
+        return [each for each in self.replicas if self._leader.state.access.member(each.name)]
+
+    def _admits_replicas(self):
+        file = self.secrets / EDGE_INVITE
+        return file.exists() and self._leader.state.access.tokens.find(digest(read_invitation(file.read_text()).secret)) is not None
 
     def _cast_out(self, name):
         machine = self.machines.pop(name)
@@ -456,6 +509,7 @@ class Years:
         machine.arguments = [*self._common_arguments(machine), *(begin or entry)]
         if name in SERVERS:
             machine.arguments += ["-backup-to", str(self.place), "-hcl", 'autopilot { server_stabilization_time = "1s" }']
+            machine.arguments += self.server_flags
         machine.is_cut_off = is_cut_off
         machine.start()
         return machine
