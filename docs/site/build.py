@@ -36,8 +36,10 @@ from mkdocs.utils import get_relative_url
 ROOT = Path(__file__).resolve().parents[2]
 # Pages outside docs/. They keep their paths in the site.
 OTHER_PAGES = ("deploy/README.md", "examples/README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
-# A guide is found before a design page with the same words.
-SEARCH_WEIGHTS = {"guides": 2, "deploy": 2, "design": 0.3, "benchmarks": 0.3, "CHANGELOG.md": 0.2, "CONTRIBUTING.md": 0.3}
+# The search is for users. It leaves out internals, and the contents, which have the words of every page.
+NOT_SEARCHED = ("design/", "benchmarks/", "architecture.md", "reference/gossip-wire.md", "CHANGELOG.md", "CONTRIBUTING.md", "README.md")
+# These long lists mention nearly every subject, so they count half.
+FOUND_LAST = ("reference/metrics.md", "reference/grpc.md", "reference/differences.md", "reference/upgrade-notes.md")
 MERMAID_VERSION = "11.12.2"  # with 11.17, the theme does not colour the heads of arrows in dark mode
 MERMAID_SHA256 = "c4ab1840638b1735135090c667382e89cc353b46b56761514a3d0a8a80963832"
 MERMAID_SCRIPT = "assets/mermaid/mermaid.min.js"
@@ -126,7 +128,7 @@ class AsInRepository(Treeprocessor, Extension):
 
 
 class Manual(BasePlugin):  # type: ignore[no-untyped-call, type-arg]
-    """Adds what docs/ does not have: the menu, the other pages, and Mermaid."""
+    """Adds what docs/ does not have: the menu, the other pages, Mermaid, and the rules of the search."""
 
     def __init__(self, repository: str | None) -> None:
         self._links = AsInRepository(repository)
@@ -148,7 +150,14 @@ class Manual(BasePlugin):  # type: ignore[no-untyped-call, type-arg]
     def on_page_markdown(self, markdown: str, /, *, page: Page, config: MkDocsConfig, files: Files) -> None:
         self._links.page = page.file.src_uri
         self._links.files = files
-        page.meta["search"] = {"boost": SEARCH_WEIGHTS.get(page.file.src_uri.split("/")[0], 1)}
+        page.meta["search"] = {
+            "exclude": page.file.src_uri.startswith(NOT_SEARCHED),
+            "boost": 0.5 if page.file.src_uri in FOUND_LAST else 1,
+        }
+
+    def on_post_build(self, *, config: MkDocsConfig) -> None:
+        [worker] = Path(config.site_dir).glob("assets/javascripts/workers/search.*.js")
+        worker.write_bytes(worker.read_bytes() + b"\n" + (ROOT / "docs/site/search.js").read_bytes())
 
     def on_post_page(self, output: str, /, *, page: Page, config: MkDocsConfig) -> str:
         output, diagrams = re.subn(r'(?s)<pre class="mermaid">.*?</pre>', r'<div class="diagram">\g<0></div>', output)

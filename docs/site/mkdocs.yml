@@ -29,6 +29,8 @@ extra_css: [site/style.css]
 plugins:
   - search:
       separator: '[\s\-,:;!?=\[\]()"`/]+|\.(?!\d)' # finds the parts of routes and of nested keys
+      pipeline: [stopWordFilter, stemmer] # search.js applies both to queries
+      fields: { title: { boost: 3.0 } } # by default, one word in a heading outweighs any text
 
 markdown_extensions:
   - sane_lists

@@ -70,6 +70,43 @@ def test_the_search_leads_to_a_guide(reader: Page) -> None:
     expect(reader.locator("article.md-content__inner h1")).to_contain_text("DNS")
 
 
+def first_pages(reader: Page, question: str) -> list[str]:
+    """The first three pages that the search shows, without ``.html``."""
+    field, results = reader.get_by_role("textbox", name="Search"), reader.locator(".md-search-result__item > a:first-child")
+    field.fill("")
+    field.press("End")  # the theme waits for a key
+    results.first.wait_for(state="detached")
+    field.fill(question)
+    field.press("End")
+    results.first.wait_for()
+    links = results.evaluate_all("links => links.map(link => link.pathname)")
+    return [link.removeprefix("/manual/").removesuffix(".html") for link in links[:3]]
+
+
+def test_the_search_answers_everyday_questions(reader: Page) -> None:
+    lines = Path(__file__).with_name("questions.txt").read_text().splitlines()
+    fitting = dict(line.split(": ") for line in lines if not line.startswith("#"))
+    reader.goto("index.html")
+    found = {question: first_pages(reader, question) for question in fitting}
+    missed = {question: pages for question, pages in found.items() if set(pages).isdisjoint(fitting[question].split())}
+    print("missed:", missed)
+    assert len(fitting) == 30
+    assert len(missed) <= 3
+
+
+def test_the_search_takes_an_unfinished_word_and_another_form_of_a_word(reader: Page) -> None:
+    reader.goto("index.html")
+    assert "guides/use/dns-forwarding" in first_pages(reader, "dnsma")
+    assert "guides/operate/upgrades" in first_pages(reader, "downgrading")
+    expect(reader.locator(".md-search-result__terms")).to_have_count(0)  # "Missing: downgrading"
+
+
+def test_the_search_has_no_internals(reader: Page) -> None:
+    places = [each["location"] for each in reader.request.get("search/search_index.json").json()["docs"]]
+    assert "concepts.html" in places
+    assert [each for each in places if each.startswith(("design/", "benchmarks/", "architecture", "reference/gossip-wire"))] == []
+
+
 def test_a_link_to_a_source_file_leads_to_the_repository(reader: Page) -> None:
     reader.goto("guides/operate/monitoring.html")
     expect(reader.locator(f"a[href='{REPOSITORY}/blob/HEAD/deploy/monitoring/alerts.yaml']").first).to_be_visible()
