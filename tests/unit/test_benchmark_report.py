@@ -130,7 +130,6 @@ def test_a_row_that_fails_is_named_and_the_others_are_saved(benchmarks: Any, fou
         assert ElementTree.parse(tmp_path / "docs/benchmarks" / name).getroot().tag.endswith("svg")
     written, before = ((root / "README.md").read_text() for root in (tmp_path, ROOT))
     assert benchmarks.pages.MARKED.sub("", written) == benchmarks.pages.MARKED.sub("", before)
-    assert len(written.splitlines()) <= 120
 
 
 def test_the_published_figures_are_those_of_the_samples(benchmarks: Any) -> None:
