@@ -23,6 +23,8 @@ TRANSLATED = {ROOT / "docs" / "tutorial.zh.md": ROOT / "docs" / "tutorial.md"}
 PLAYED_ELSEWHERE = (ROOT / "docs" / "guides" / "operate" / "from-consul.md",)
 """By tests/interop/migration, under Vault and Nomad."""
 PLAYED = [page for page in PAGES if page not in (*TRANSLATED, *PLAYED_ELSEWHERE) and any(True for _ in steps(page))]
+PLAYERS = {"hosts.md": "hosts_scene"}
+"""By page, the module that plays it and then goes on with its cluster."""
 NAMESPACE = ("unshare", "--user", "--map-root-user", "--net", "--uts", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 LIMIT_S = 600
 COMMANDS = ("sh", "console", "bash")
@@ -50,7 +52,8 @@ def test_a_page_is_true(page: Path, tmp_path: Path) -> None:
     environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), environment["PATH"], "/usr/sbin", "/sbin", str(BINARIES)])
     if subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("namespaces of our own are not allowed here")
-    done = prepared.run(work, environment, [str(page), str(tmp_path)], LIMIT_S, module="tests.process.pages.play")
+    player = PLAYERS.get(page.name, "play")
+    done = prepared.run(work, environment, [str(page), str(tmp_path)], LIMIT_S, module=f"tests.process.pages.{player}")
     assert done.returncode == 0, done.stdout.decode()[-20_000:] + done.stderr.decode()[-5_000:]
 
 

@@ -49,7 +49,7 @@ class Machine:
         """Its address is 10.0.0.NUMBER, in the order in which a page names machines."""
         script = (
             f"hostname {name} && mount -t tmpfs tmpfs /var/lib && mkdir /var/lib/rostra /var/lib/shared && "
-            f"mount --bind {shlex.quote(str(shared))} /var/lib/shared && ip link set lo up && echo && exec sleep 600"
+            f"mount --bind {shlex.quote(str(shared))} /var/lib/shared && ip link set lo up && echo && exec sleep infinity"
         )
         self._holder = subprocess.Popen(["unshare", "--net", "--uts", "--mount", "sh", "-c", script], stdout=subprocess.PIPE)
         assert self._holder.stdout is not None

@@ -167,6 +167,7 @@ class Player:
             is_expected = not expected or pattern(expected).fullmatch(shown.lstrip("\n"))
             if done.returncode == 0 and is_expected and step.name in shown:
                 return
+            self._assert_alive()
             if time.monotonic() >= deadline:
                 logs = "\n".join(f"--- {terminal.machine} {terminal.commands}\n{terminal.output}" for terminal in self._started)
                 print(logs)
@@ -221,10 +222,10 @@ def enter_terminal(request: Mapping[str, Any]) -> None:
     os.chdir(request["folder"])
 
 
-def main() -> int:
+def main(reader: type[Player] = Player) -> int:
     page, folder = map(Path, sys.argv[1:])
     enter_own()
-    player = Player(folder, start_fork_server())
+    player = reader(folder, start_fork_server())
     try:
         player.play(page)
     except Refuted as error:
