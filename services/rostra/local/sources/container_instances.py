@@ -1,4 +1,4 @@
-"""Maps an inspected container to its instances (docs/guides/use/containers.md). Pure."""
+"""Maps an inspected container to its instances (docs/reference/labels.md). Pure."""
 
 from __future__ import annotations
 

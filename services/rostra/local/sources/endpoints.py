@@ -1,4 +1,4 @@
-"""Maps Services and EndpointSlices of Kubernetes to the instances of one machine (docs/guides/use/pods.md).
+"""Maps Services and EndpointSlices of Kubernetes to the instances of one machine (docs/reference/labels.md).
 
 The types have only the fields that matter here, so nothing else of an object is decoded or kept
 (https://kubernetes.io/docs/reference/kubernetes-api/service-resources/).
