@@ -33,8 +33,8 @@ ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ init
 NAMES: Final = "verify_server_hostname = true"
 CONSENSUS, GOSSIP = "/rostra.v1.ConsensusService/", "/rostra.v1.GossipService/"
 REFUSED: Final = "PERMISSION_DENIED"
-FOR_AGENTS: Final = {"CheckMembers"}
-"""A client agent asks whether its own callers are admitted."""
+FOR_AGENTS: Final = {"CheckMembers", "ListMembers", "WatchMembers", "ListCoordinates"}
+"""A client agent asks whether its own callers are admitted, and a replica reads gossip."""
 OPEN_WARNING: Final = "access control does not stop a program that joins gossip as a server"
 Certificate = tuple[Path, Path, Path]
 """The files of the authority, the certificate and its key."""

@@ -90,6 +90,25 @@ async def outcome(channel: aio.Channel, path: str) -> str:
         return error.code().name
 
 
+async def test_a_stream_ends_when_its_token_has_lost_the_right(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(gate, "RECHECK_S", 0.0)
+    world = World()
+    world.is_on = False
+
+    async def watch(request: BytesValue, context: Any) -> AsyncIterator[BytesValue]:
+        yield request
+        world.is_on = True
+        yield request
+
+    path = "/rostra.v1.GossipService/WatchMembers"
+    world.handlers.methods[path] = grpc.unary_stream_rpc_method_handler(watch, *READ_WRITE)
+    async with world.door(Listener.SERVER_PORT) as channel:
+        call = channel.unary_stream(path, *READ_WRITE[::-1])(BytesValue(value=b"echo"))
+        assert (await call.read()).value == b"echo"
+        with pytest.raises(aio.AioRpcError, match="PERMISSION_DENIED"):
+            await call.read()
+
+
 @pytest.mark.parametrize("listener", Listener)
 async def test_a_stranger_reaches_only_what_the_table_leaves_to_the_service(listener: Listener) -> None:
     world, rows = World(), offered(listener)

@@ -54,7 +54,7 @@ SERVER = (
         field="server.data_dir"),
     Key(WORKS, "performance.raft_multiplier", INT, 5, "Factor for the timeouts of Raft, 1 to 10; 0 for 5.",
         field="server.raft_multiplier", dev=1, zero=5, maximum=10),
-    Key(WORKS, "performance.leave_drain_time", DURATION, 5.0, "Time for which a leaving server still answers requests.",
+    Key(WORKS, "performance.leave_drain_time", DURATION, 5.0, "Time for which a leaving server, or a replica after SIGTERM, still answers.",
         field="server.leave_drain_time_s"),
     Key(WORKS, "performance.rpc_hold_timeout", DURATION, HOLD_S, "Time for which a request waits for a leader.",
         field="server.rpc_hold_timeout_s"),
