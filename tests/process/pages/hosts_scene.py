@@ -1,6 +1,6 @@
 """Plays hosts.md, and then operates its cluster under steady traffic: restarts, from two to five to one replicas, and a new CA.
 
-No acknowledged write may be lost, and no read may fail at the balancer or at a DNS replica that is ready. The arguments are those of ``play``.
+No acknowledged write may be lost, and no read may fail at the balancer or at a DNS replica that is ready.
 """
 
 import contextlib
