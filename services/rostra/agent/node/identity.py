@@ -79,6 +79,11 @@ class NodeIdentity(Part):
         Raises ``RostraError`` if they name another node than gossip does."""
         clock = asyncio.get_running_loop().time
         began, warned_at = clock(), -math.inf
+        catch_up = None
+        if self._settings.admission.is_apart:
+            from rostra.agent.admission.catch_up import CatchUp
+
+            catch_up = CatchUp(self._settings, self._wiring.certificates, self._gossip)
         while True:
             try:
                 self._facts = await self._ask()
@@ -96,6 +101,8 @@ class NodeIdentity(Part):
                         "start gossip; if it has another data folder, give it -grpc-addr, and give this process that address as -gossip"
                     )
                     log.warning("waiting for gossip", extra={**about, "advice": advice})
+                if catch_up is not None:
+                    await catch_up.after_failure()
             await asyncio.sleep(AGAIN_S)
         if contradiction := self._contradiction(self._facts.identity):
             raise RostraError(contradiction)
@@ -143,6 +150,8 @@ class NodeIdentity(Part):
             ("datacenter", configured.datacenter, identity.datacenter),
         ):
             if key in self._loaded.given and mine.lower() != theirs.lower():
+                if key == "node_id" and self._settings.admission.node_key:
+                    return "gossip has another key: give each process of the server the same -node-key-file, and this one an empty folder"
                 return f"{key} is configured as {mine!r}, but gossip reports {theirs!r} for this node"
         return ""
 
