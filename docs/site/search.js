@@ -17,6 +17,8 @@
       const found = result.matchData.metadata;
       // A section with all words goes before one with a single word in its heading.
       result.score *= Math.min(words.length, Object.keys(found).length) ** 2;
+      // The theme counts the top of a page 2.5 times. Keep that only if its title has a word of the query.
+      if (!result.ref.includes("#") && !Object.values(found).some((fields) => fields.title)) result.score /= 2.5;
       // The theme would show a word as "Missing" if only its stem is here.
       for (const word of words) {
         if (this.pipeline.runString(word)[0] in found) found[word] ??= {};
