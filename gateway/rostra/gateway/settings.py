@@ -51,6 +51,8 @@ class ConsoleSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """Web pages may not write, programs may."""
     dashboards: dict[str, str] = {}
     """URLs with placeholders, by what they show: ``service``."""
+    is_at_replica: bool = False
+    """A replica cannot change gossip, so the console only shows the command for that."""
     dns_port: int = 8600
     """Where DNS answers, for the commands that pages show. -1: nowhere."""
 

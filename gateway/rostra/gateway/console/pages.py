@@ -161,6 +161,7 @@ class Console:
             "acl": self._has_acl,
             "acl_report_only": settings.acl_report_only,
             "secure_cluster": settings.is_secure_cluster,
+            "replica": settings.console.is_at_replica,
             "domain": settings.domains[0].removesuffix("."),
             "dns_port": settings.console.dns_port,
             "dashboards": settings.console.dashboards,

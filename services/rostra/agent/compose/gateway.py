@@ -42,6 +42,7 @@ def gateway_settings(settings: Settings, identity: Identity) -> GatewaySettings:
             content_path=settings.console.content_path,
             read_only=settings.console.read_only,
             dashboards=settings.console.dashboards,
+            is_at_replica=settings.roles.is_replica,
             dns_port=settings.ports.dns,
         ),
         limits=gateway_limits(settings),

@@ -105,7 +105,7 @@ async def test_the_page_says_what_the_browser_must_know(console: World) -> None:
     page = Page(await console.get("/ui/", BROWSER))
     assert page.settings | {"version": "", "assets": ""} == {
         "base": "./", "api": "./../", "assets": "", "datacenter": "dc1", "node": "n1", "version": "", "read_only": False, "acl": False,
-        "acl_report_only": False, "secure_cluster": False, "domain": "consul", "dns_port": 8600, "dashboards": {},
+        "acl_report_only": False, "secure_cluster": False, "replica": False, "domain": "consul", "dns_port": 8600, "dashboards": {},
     }  # fmt: skip
 
 

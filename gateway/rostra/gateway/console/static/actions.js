@@ -139,10 +139,13 @@ function fromCatalog(page, name) {
 /** @param {Page} page @param {string} name @returns {Way} */
 function fromGossip(page, name) {
   const { dc } = page.route;
-  const isHere = dc === agent.datacenter;
+  const isHere = dc === agent.datacenter && !agent.replica;
   return {
     isAllowed: mayWrite(page, "operator"),
-    effect: [h("p", { class: "quiet" }, t("act.remove_returns")), !isHere && h("p", null, t("act.there_dc", { dc }))],
+    effect: [
+      h("p", { class: "quiet" }, t("act.remove_returns")),
+      !isHere && h("p", null, t(agent.replica ? "act.there_agent" : "act.there_dc", { dc })),
+    ],
     command: `rostra force-leave -prune ${quoted(name)}`,
     write: isHere ? () => write("PUT", `/v1/agent/force-leave/${encodeURIComponent(name)}?prune`) : undefined,
   };

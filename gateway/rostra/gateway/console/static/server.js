@@ -6,7 +6,7 @@ const MOST_TRIES = 3;
 /** A load balancer sends these, with a page of its own, if the agent behind it did not answer. */
 const UNANSWERED = [502, 504];
 
-/** What the server says of itself: base, datacenter, node, version, read_only, acl, secure_cluster, domain, dashboards. @type {Record<string, any>} */
+/** What the server says of itself: base, datacenter, node, version, read_only, acl, secure_cluster, replica, domain, dashboards. @type {Record<string, any>} */
 export const agent = settings;
 
 /** The URL of the console's first page. Addresses in the page are relative, because only the browser knows the prefix of a proxy. */

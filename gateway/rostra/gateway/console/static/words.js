@@ -835,6 +835,7 @@ const WORDS = {
   "act.back": ["Put {name} back into use", "恢复使用 {name}"],
   "act.reason": ["Reason, for those who look at it later", "原因（供以后查看的人参考）"],
   "act.there": ["Only the agent of {node} can do this. Run this command there:", "只有 {node} 上的代理可以执行。请在那里运行："],
+  "act.there_agent": ["A replica cannot do this. Run this command at an agent in {dc}:", "副本无法执行。请在 {dc} 的代理上运行："],
   "act.there_dc": ["Run this command in {dc}:", "请在 {dc} 中运行："],
   "act.deregister": ["Deregister …", "注销……"],
   "act.deregister_title": ["Deregister {name}?", "注销 {name}？"],

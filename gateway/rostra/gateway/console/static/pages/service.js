@@ -54,7 +54,8 @@ export default {
         "p",
         { class: "actions" },
         copy(page, t("copy.addresses"), page.data.rows.map(place).join("\n")),
-        agent.dns_port > 0 && copy(page, t("copy.dig"), `dig @${location.hostname} -p ${agent.dns_port} ${quoted(dnsName(page))} SRV`),
+        agent.dns_port > 0 && !agent.replica &&
+          copy(page, t("copy.dig"), `dig @${location.hostname} -p ${agent.dns_port} ${quoted(dnsName(page))} SRV`),
         copy(page, t("copy.curl"), curl(withQuery(`/v1/health/service/${encodeURIComponent(service)}`, { dc: page.route.dc }))),
         h("a", { href: to("changes", { service, last: "24h" }) }, t("service.changes")),
         dashboards(page, service),

@@ -1,0 +1,25 @@
+"""The console at a gateway replica, which has no gossip and no DNS port."""
+
+from playwright.sync_api import expect
+
+from tests.support.waiting import eventually
+
+from ..process.admission.machines import SOON_S, site_in
+from .conftest import HOST, visiting
+
+
+def test_a_replica_offers_only_what_it_can_do(tabs, tmp_path):
+    with site_in(tmp_path, '-hcl=gossip_lan { probe_interval = "300ms", probe_timeout = "100ms" }') as site:
+        server = site.machine("server").start("-server", "-bootstrap").serves()
+        replica = site.machine("edge", HOST).start(f"-servers={server.host}:{site.ports.server}", "-ui", roles=["gateway"])
+        site.machine("lost").start(f"-retry-join={server.host}:{site.ports.serf_lan}").serves().kill()
+        eventually(lambda: '"lost"' in replica.api.get("/v1/health/state/critical").text, SOON_S, "the client has failed")
+        with visiting(tabs, replica.api.address) as visitor:
+            visitor.open("dc1/nodes/lost")
+            visitor.click("Remove …")
+            dialog = visitor.page.get_by_role("dialog")
+            expect(dialog).to_contain_text("Run this command at an agent in dc1")
+            expect(dialog.get_by_role("button", name="Remove lost")).to_have_count(0)
+            visitor.open("dc1/services/consul")
+            expect(visitor.page.locator("details.dns")).to_contain_text("SRV 1")
+            expect(visitor.page.get_by_role("button", name="Copy as")).to_have_text(["Copy as curl"])
