@@ -18,6 +18,7 @@
 ``replica``      DNS and the gateway without a node
 ``watch_gateway`` the HTTP API for watches, if the gateway role is in another process
 ``node``         how the processes of a node know and reach each other
+``layout``       starts without gossip, names a missing flag, and reads through the announced port
 ``tokens``       the tokens that the agent acts for
 ``process``      starts all roles in order, runs them, stops them in reverse
 ``housekeeping`` the slow timer; open files, lag of the event loop, garbage

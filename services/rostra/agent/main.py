@@ -123,7 +123,8 @@ def _start_again(argv: Sequence[str], role: str | None, manager: Manager) -> int
     """Replaces the process with a new one. A service manager has been told of the stop, so it gets a failure, and starts the new one."""
     if not manager.listens:
         hold_signals()  # the new program would inherit that they are ignored
-        os.execv(sys.executable, [sys.executable, "-P", "-m", "rostra.cli", role or "agent", *argv])  # noqa: S606
+        command = [sys.executable, "-P", "-m", "rostra.cli", role or "agent", *argv]
+        os.execv(command[0], command)  # noqa: S606
     return EXIT_FAILED
 
 
@@ -168,7 +169,7 @@ class _Agent:
         gossip = GossipClient(wiring.channel("gossip"))
         has_remote_gossip = not wiring.is_here("gossip") and wiring.addresses("gossip")
         if has_remote_gossip:
-            from rostra.agent.node.identity import NodeIdentity
+            from rostra.agent.layout.identity import NodeIdentity
 
             self._manager.waiting("gossip")
             told = NodeIdentity(self._loaded, wiring, folder.path if folder is not None else None)

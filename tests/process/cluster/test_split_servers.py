@@ -15,6 +15,7 @@ from tests.support.waiting import eventually
 
 from ..deploy.previous import NoHistory, last_version, prepared_version
 from ..harness.deployment import FAST, Deployment
+from ..harness.etcd import Etcd, started
 from ..harness.split import PARTS, SplitServer
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
@@ -126,6 +127,20 @@ def test_three_split_servers_serve_a_client_and_another_datacenter_while_any_hos
     assert peers(client) == addresses
 
 
+@pytest.mark.interop("etcd", "etcdctl")
+def test_split_servers_keep_their_log_on_etcd(site, tmp_path):
+    with started(Etcd(tmp_path / "etcd", count=1)) as etcd:
+        on_etcd = ["-consensus-engine=etcd", f"-hcl=etcd {{ endpoints = {json.dumps(etcd.endpoints)} }}"]
+        first = site.split("s1", *on_etcd)
+        first.start(SOON_S)
+        second, client = site.split("s2", *on_etcd, join(first)), site.agent("c1", join(first))
+        second.start(SOON_S)
+        client.start(SOON_S)
+        write_and_read(client, "on-etcd")
+        wait_until_well(second)
+        assert peers(client) == [first.server_address, second.server_address]
+
+
 def test_gossip_remembers_the_host_until_the_server_is_whole_again(site):
     server = site.split("s1", "-bootstrap")
     server.start(SOON_S)
@@ -182,7 +197,7 @@ def test_a_split_that_cannot_work_exits_and_names_the_flag(site):
         server.launch()
     alone = site.split("alone")
     alone.commands["catalog"] = alone.command("catalog", without="-gossip")
-    alone.start_one("catalog").wait_for_line(r"WARN.*waiting for gossip.* -gossip", SOON_S)
+    alone.start_one("catalog").wait_for_line(r"waiting for gossip.* -gossip", SOON_S)
     for server, (part, flag) in zip(servers, lacking, strict=True):
         output = refusal(server.running[part])
         assert f"{flag} is missing" in output

@@ -27,6 +27,13 @@ def test_the_exit_code_is_0_only_if_all_is_well(rostra: Rostra, agent: FakeAgent
     assert (outcome.code, json.loads(outcome.out)) == (code, status(state))
 
 
+@pytest.mark.parametrize(("hosts", "last"), [("ab", ["Host", "a", "b"]), ("aa", ["Address", "0.0.0.0:8500", "0.0.0.0:8500"])])
+def test_processes_on_several_hosts_are_listed_with_them(rostra, agent, hosts, last):
+    gateway = {"roles": ["gateway"], "state": "running", "version": "0.6.0", "pid": 1, "address": "0.0.0.0:8500"}
+    agent.answers[PATH] = status("passing") | {"services": [gateway | {"host": host} for host in hosts]}
+    assert [line.split()[-1] for line in rostra("status").out.splitlines()[-3:]] == last
+
+
 def test_a_verdict_of_any_subject_is_shown_with_its_advice(rostra: Rostra, agent: FakeAgent) -> None:
     agent.answers[PATH] = status("warning", "Save one.")
     assert rostra("status").out.splitlines() == [

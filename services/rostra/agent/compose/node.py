@@ -44,16 +44,16 @@ def layout_parts(assembly: Assembly, given: Collection[str]) -> list[Role]:
     settings, wiring = assembly.settings, assembly.wiring
     parts: list[Role] = []
     if wiring.is_here("consensus") and settings.ports.server > 0 and not settings.dev:
-        from rostra.agent.node.announced_port import AnnouncedPort
+        from rostra.agent.layout.announced_port import AnnouncedPort
 
         parts.append(port := AnnouncedPort(assembly))
         assembly.measures["unreachable"] = port.lag
     if wiring.is_here("consensus") and not wiring.is_here("local") and assembly.path is not None and not settings.etcd.is_on:
-        from rostra.agent.node.log_disk import LogDisk
+        from rostra.agent.layout.log_disk import LogDisk
 
         parts.append(LogDisk(assembly.control.node.own, assembly.path))
     if wiring.reaches("gossip") and not all(map(wiring.is_here, ALL_ROLES if assembly.identity.server else CLIENT_ROLES)):
-        from rostra.agent.node.layout import Layout
+        from rostra.agent.layout.missing_flags import MissingFlags
 
-        parts.append(Layout(assembly, given))
+        parts.append(MissingFlags(assembly, given))
     return parts

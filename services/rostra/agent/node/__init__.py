@@ -1,14 +1,10 @@
 """How the processes of a node know and reach each other (docs/design/processes.md).
 
-``identity``  how a process without gossip learns its node, also while gossip is down
 ``own``       this process: its description, and how it carries out an order
 ``link``      the stream from this process to the one with gossip
 ``relay``     the other end of these streams: passes orders on, and tells the servers which roles the node lacks
 ``roster``    the list of processes that the relay keeps
 ``hosts``     the addresses at which a server announces the ports of its other processes
-``layout``    names the flag that a process lacks to reach another one
-``announced_port`` a server reads through its own port
-``log_disk``  the free space of a log that is apart from the role local
 ``node``      the commands to the whole node, and NodeService
 ``metrics``   metrics in messages
 ``metrics_port`` the port for Prometheus, which several processes can share

@@ -129,7 +129,10 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
     def first_tags(self) -> dict[str, dict[str, str]]:
         """The tags that gossip must start with, by pool. Otherwise the node would be healthy for a moment, or at another host."""
         tags = {pool: self._hosts.tags(pool) for pool in self._pools}
-        if lacking := self._roster.lacking:
+        lacking = self._roster.lacking
+        if "consensus" in self._hosts.by_role and self._roster.has_lost("consensus"):
+            lacking.append("consensus")  # it may still vote, but cannot tell that its port reaches no catalog
+        if lacking:
             tags[LAN][DOWN_TAG] = ",".join(lacking)
         return tags
 

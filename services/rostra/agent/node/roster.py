@@ -62,9 +62,8 @@ class Roster:
     @property
     def lacking(self) -> list[str]:
         """The roles whose absence the servers must know of."""
-        of_catalog = {entry.process.state for entry in self._entries.values() if "catalog" in entry.process.roles}
         lacks = {
-            "catalog": bool(of_catalog) and of_catalog <= {ProcessState.DOWN.value, ProcessState.STOPPED.value},
+            "catalog": self.has_lost("catalog"),
             "local": self._unchecked >= UNCHECKED_LOOKS and "local" in self._roles(self._entries.values()),
         }
         return [role for role, is_lacking in lacks.items() if is_lacking]
@@ -74,6 +73,11 @@ class Roster:
         """``expected`` for the next start."""
         lacking = self.lacking
         return {role: role in lacking for role in sorted(self._roles(self._entries.values()) - self._own_roles - {OBSERVER})}
+
+    def has_lost(self, role: str) -> bool:
+        """Whether the node has had this role, and all its processes are down or stopped."""
+        states = {entry.process.state for entry in self._entries.values() if role in entry.process.roles}
+        return bool(states) and states <= {ProcessState.DOWN.value, ProcessState.STOPPED.value}
 
     def is_reported(self, role: str) -> bool:
         """Whether a process with this role describes itself."""

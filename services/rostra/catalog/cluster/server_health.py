@@ -113,6 +113,8 @@ def _against_gossip(server: Member | None, seen: Observation) -> str:
         return reason
     if "catalog" in down_roles(server.tags):
         return "its catalog does not run"
+    if "consensus" in down_roles(server.tags):
+        return "its consensus does not run, or does not reach its gossip"
     kinds = {each.kind for each in troubles_in(server.tags)}
     if "not_applying" in kinds:
         return "it does not store or apply entries"

@@ -11,7 +11,7 @@ from msgspec import Struct
 from rostra.common.model.troubles import Trouble
 
 DOWN_TAG: Final = "down"
-"""``down=catalog,local``. A node that lacks neither of the two has no such tag."""
+"""``down=catalog,local``, and ``consensus`` if that has a host of its own. A node that lacks none of them has no such tag."""
 
 
 class ProcessState(enum.Enum):

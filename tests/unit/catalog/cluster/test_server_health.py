@@ -69,6 +69,11 @@ def test_a_server_that_reports_that_it_does_not_apply_is_not_healthy() -> None:
     assert verdict(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "it does not store or apply entries"])
 
 
+def test_a_server_whose_consensus_votes_but_is_cut_off_from_its_gossip_is_not_healthy() -> None:
+    third = replace(ALL[2], tags={**ALL[2].tags, "down": "consensus"})
+    assert verdict(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "its consensus does not run, or does not reach its gossip"])
+
+
 def test_no_servers_are_not_healthy() -> None:
     assert verdict(report([], [])) == (False, 0, [])
 

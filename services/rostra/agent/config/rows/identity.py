@@ -33,7 +33,8 @@ ADDRESS_KEYS = (
     Key(WORKS, "client_addr", ADDRESSES, ("127.0.0.1",),
         "Addresses that HTTP, DNS and gRPC listen on, separated by spaces; 0.0.0.0 includes IPv6 unless an IPv6 address is listed.",
         flags=("client",), field="addresses.client", why=LOOPBACK),
-    Key(WORKS, "advertise_addr", ADDRESS, "", "Address for other members; by default the bind address, or the only private address.",
+    Key(WORKS, "advertise_addr", ADDRESS, "", "Address for other members; by default the bind address, or the only private address. "
+        "Consensus and the catalog need it on hosts of their own.",
         flags=("advertise",), field="addresses.advertise", why="if there are several private addresses, the operator must choose"),
     Key(WORKS, "advertise_addr_ipv4", ADDRESS, "", "Tagged address lan_ipv4; also the default of advertise_addr."),
     Key(WORKS, "advertise_addr_ipv6", ADDRESS, "", "Tagged address lan_ipv6, for AAAA records; the next default of advertise_addr."),

@@ -10,7 +10,7 @@ from pathlib import Path
 from rostra.agent.assembly import Assembly
 from rostra.agent.config.roles import NEEDS, WANTS
 from rostra.agent.housekeeping import next_round
-from rostra.agent.node.identity import ANSWER_S, WARN_S
+from rostra.agent.layout.identity import ANSWER_S, WARN_S
 from rostra.agent.vitals import PATIENCE_S
 from rostra.common.listening import UNIX
 from rostra.common.model.addresses import reachable_ip, same_host
@@ -24,10 +24,10 @@ from rostra.v1.processes_pb2 import NodeProcess
 log = logging.getLogger("rostra.agent")
 
 
-class Layout(Part):
+class MissingFlags(Part):
     """Looks for each role that this process calls, until it has answered once. ``given`` has the configured keys."""
 
-    name = "layout"
+    name = "missing flags"
 
     def __init__(self, assembly: Assembly, given: Collection[str]) -> None:
         self._assembly = assembly

@@ -100,7 +100,8 @@ class NodeIdentity(Part):
                     advice = (
                         "start gossip; if it has another data folder, give it -grpc-addr, and give this process that address as -gossip"
                     )
-                    log.warning("waiting for gossip", extra={**about, "advice": advice})
+                    level = logging.INFO if warned_at - began < WARN_S else logging.WARNING  # gossip may only be slow to start
+                    log.log(level, "waiting for gossip", extra={**about, "advice": advice})
                 if catch_up is not None:
                     await catch_up.after_failure()
             await asyncio.sleep(AGAIN_S)

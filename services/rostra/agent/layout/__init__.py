@@ -1,0 +1,7 @@
+"""What a process needs if the other roles of its node may be on other hosts (docs/design/split-servers.md).
+
+``identity``       how a process without gossip learns its node, also while gossip is down
+``missing_flags``  names the flag that a process lacks to reach another one
+``announced_port`` a server reads through the port that it announces
+``log_disk``       the free space of a log that is apart from the role local
+"""
