@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from ..interop.stack.isolation import BINARIES
+from ..support.sizes import sized
 from .harness import prepared
 from .harness.program import Program
 from .pages.page import blocks, pattern, steps
@@ -52,9 +53,11 @@ def test_a_page_is_true(page: Path, tmp_path: Path) -> None:
     environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), environment["PATH"], "/usr/sbin", "/sbin", str(BINARIES)])
     if subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("namespaces of our own are not allowed here")
+    environment["TESTS_FULL_SIZE"] = sized("", full="1")
     player = PLAYERS.get(page.name, "play")
     done = prepared.run(work, environment, [str(page), str(tmp_path)], LIMIT_S, module=f"tests.process.pages.{player}")
     assert done.returncode == 0, done.stdout.decode()[-20_000:] + done.stderr.decode()[-5_000:]
+    print(done.stdout.decode())
 
 
 @pytest.mark.parametrize("name", ["recovery.md", "members.md", "secrets.md"])
