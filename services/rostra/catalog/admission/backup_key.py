@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from rostra.common.backup.schedule import SEAL_TAG, report_in, saves_only_by_clock, short_key
 from rostra.common.model.admission import Heritage
 from rostra.common.model.members import Member
+from rostra.common.model.processes import down_roles
 from rostra.common.role_clients.secrets import SavingServer
 from rostra.errors import BadRequest, Conflict
 
@@ -18,10 +19,11 @@ def saving_servers(living: Iterable[Member], mark: str) -> list[SavingServer]:
     found = []
     for server in sorted(living, key=lambda each: each.name):
         report = report_in(server.tags)
+        can_save = {"catalog", "consensus"}.isdisjoint(down_roles(server.tags))  # else a rotation would wait for it
         found.append(
             SavingServer(
                 name=server.name,
-                saves=report is not None,
+                saves=report is not None and can_save,
                 is_current=report is not None and report.mark == mark,
                 is_failing=report is not None and report.is_failing,
                 is_older=saves_only_by_clock(server.tags),
