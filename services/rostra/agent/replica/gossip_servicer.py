@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rostra.common.role_clients.calls import answer_of, messages_of
 from rostra.common.rpc.caller import acting_for
@@ -16,6 +16,9 @@ from rostra.views.connection import Connection
 from rostra.views.failover import Reason
 from rostra.views.servers import Servers
 from rostra.views.upstreams import Upstreams
+
+if TYPE_CHECKING:
+    from rostra.v1.gossip_pb2_grpc import GossipServiceAsyncStub
 
 T = TypeVar("T")
 
@@ -55,7 +58,7 @@ class ServersGossip:
                 yield message
                 message = await connection.follow(anext(messages, None), min(Reason))
 
-    async def _first_answer(self, connection: Connection, ask: Callable[[Any], Awaitable[T]]) -> T:
+    async def _first_answer(self, connection: Connection, ask: Callable[[GossipServiceAsyncStub], Awaitable[T]]) -> T:
         first = connection.upstream
         servers = [first, *(each for each in self._upstreams.candidates() if each.address != first.address)]
         failures, without_service = [], []

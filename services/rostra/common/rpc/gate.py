@@ -23,7 +23,7 @@ from rostra.errors import PermissionDenied, RostraError
 log = logging.getLogger("rostra.rpc")
 
 RECHECK_S: Final = 1.0
-"""A stream that is admitted only for now, or by its token, is judged again before a message, if this much time has passed."""
+"""A stream that is admitted only for now is judged again before a message, if this much time has passed."""
 QUIET_S: Final = 60.0
 MAX_NAMED: Final = 16
 """Within ``QUIET_S``, a door logs the first refusal of each host, for this many hosts."""
@@ -134,22 +134,22 @@ class _Gate:
                 async for message in messages:
                     yield message
 
-        async def judge(context: Any) -> float:
-            """Ends the call unless the caller or its token has the right. Returns the time until which that counts."""
+        async def judge(context: Any) -> Standing:
+            """Ends the call unless the caller or its token has the right."""
             standing = await judges.standing(who.peer, context)
             if standing is Standing.NO:
                 try:
                     await self._require_token(path, who, context)
                 except RostraError as error:
                     await refuse(path, error, context)
-            return math.inf if standing is Standing.YES else time.monotonic() + RECHECK_S
+            return standing
 
         async def stream_for_tokens(request: Any, context: Any) -> AsyncIterator[Any]:
-            admitted_until = await judge(context)
+            standing = await judge(context)
             async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
                 async for message in messages:
-                    if time.monotonic() >= admitted_until:
-                        admitted_until = await judge(context)
+                    if standing is not Standing.YES:  # the token may have lost its right
+                        standing = await judge(context)
                     yield message
 
         return with_behaviour(handler, unary, stream if who.or_token is None else stream_for_tokens)

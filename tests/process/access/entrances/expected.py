@@ -87,6 +87,11 @@ OPEN_TO_AGENTS: Final = {
         "GossipService/ListCoordinates",
         "CatalogStreamService/CheckMembers",
     ),
-    SERVER_PORT: ("CatalogStreamService/CheckMembers",),
+    SERVER_PORT: (
+        "GossipService/ListMembers",
+        "GossipService/WatchMembers",
+        "GossipService/ListCoordinates",
+        "CatalogStreamService/CheckMembers",
+    ),
 }
 """Any certificate of the authority may read what gossip tells every member: a gateway on another machine has a client's certificate."""

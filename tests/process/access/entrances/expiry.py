@@ -19,6 +19,7 @@ from ..guarded import REFUSED, status
 from . import methods, records, routes
 from .calls import ENDLESS, GRPC_PORT, HTTP, REFUSAL, SERVER_PORT, Caller, Connection, Listener, Sample
 from .cluster import SOON_S, Cluster
+from .expected import OPEN_TO_AGENTS
 
 LIFE_S: Final = (9, 27, 81)
 """A token that expires before all streams are open is replaced by one that lives longer."""
@@ -106,7 +107,8 @@ class Reader:
 def _lasting(listener: Listener) -> list[Sample]:
     """One request of each route that can wait, or of each stream."""
     if listener.kind != HTTP:
-        return [sample for sample in methods.SAMPLES if sample.name in STREAMS]
+        by_certificate = OPEN_TO_AGENTS.get(listener.kind, ()) if listener.authority is not None else ()
+        return [sample for sample in methods.SAMPLES if sample.name in STREAMS and sample.name not in by_certificate]
     waits = [each for each in routes.SAMPLES if "index" in routes.ROUTES[each.name].parameters or each.name.endswith(ENDLESS)]
     waits = [each for each in waits if not each.name.endswith("/ca/roots")]  # the authorities need no token
     return list({each.name: each for each in reversed(waits) if not each.has_no_record and "self" not in each.line}.values())

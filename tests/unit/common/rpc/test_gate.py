@@ -90,8 +90,7 @@ async def outcome(channel: aio.Channel, path: str) -> str:
         return error.code().name
 
 
-async def test_a_stream_ends_when_its_token_has_lost_the_right(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(gate, "RECHECK_S", 0.0)
+async def test_a_stream_ends_when_its_token_has_lost_the_right() -> None:
     world = World()
     world.is_on = False
 
