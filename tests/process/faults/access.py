@@ -49,6 +49,10 @@ def settings_of(node: str, *, is_far: bool) -> str:
     return f'primary_datacenter = "{PRIMARY}" acl {{ enabled = true {policies} tokens {{ {tokens} }} }}'
 
 
+REPLICA_SETTINGS: Final = (
+    f'acl {{ enabled = true default_policy = "deny" tokens {{ agent = "{secret_of("dns")}" dns = "{secret_of("dns")}" }} }}'
+)
+"""For a replica that is set up by hand. It must read all nodes to find the servers, as the token of DNS may."""
 SECURE_SETTINGS: Final = f'acl {{ tokens {{ config_file_service_registration = "{secret_of(SERVICE)}" }} }}'
 """An admitted agent gets its other tokens from the cluster."""
 

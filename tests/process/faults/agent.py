@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import ClassVar, Final
 
 import httpx
 
@@ -16,10 +16,13 @@ from ..harness.http import PLAIN, Json
 from ..harness.lan import Host
 from ..harness.program import Program
 from . import access
-from .machine import Machine
+from .machine import Machine, Place
 
 DISK_BYTES: Final = 300_000_000
-TIMING: Final = "performance { raft_multiplier = 1 }"
+SETTINGS: Final = (
+    "-hcl=performance { raft_multiplier = 1 }",
+    "-hcl=dns_config { compat { all_critical_nxdomain = false } }",  # so that NXDOMAIN always denies the service
+)
 HTTP_PORT: Final = 8500
 BALLAST: Final = "ballast"
 
@@ -28,19 +31,24 @@ class Agent(Machine):
     """One node. ``name`` is that of the machine, and stays; ``node`` is the name in the cluster. ``flags`` is called at each start.
     ``apart`` are its roles, if each has its own process. ``is_far``: it belongs to the second datacenter."""
 
+    ELSEWHERE: ClassVar[Sequence[str]] = ()
+    """The processes that have a host of their own. ``hosts`` has these after the agent's own one."""
+
     def __init__(
-        self, host: Host, program: Program | None, folder: Path, flags: Callable[[], Sequence[str]], apart: Sequence[str], *, is_far: bool
+        self,
+        hosts: Sequence[Host],
+        program: Program | None,
+        folder: Path,
+        flags: Callable[[], Sequence[str]],
+        apart: Sequence[str] = (),
+        *,
+        is_far: bool = False,
     ) -> None:
-        command = [
-            "agent",
-            f"-data-dir={folder / 'data'}",
-            f"-client={host.client_address}",
-            "-retry-interval=1s",
-            f"-hcl={TIMING}",
-            "-hcl=dns_config { compat { all_critical_nxdomain = false } }",  # so that NXDOMAIN always denies the service
-        ]
-        self.hardware = Hardware(folder / "hardware")
-        super().__init__(host, self.hardware.under(host.program(program)), folder, command)
+        self.hardware = {host: Hardware(folder / host.name / "hardware") for host in hosts}
+        own, *others = (Place(host, self.hardware[host].under(host.program(program)), folder / host.name) for host in hosts)
+        host = own.host
+        super().__init__(host, own.program, own.folder, ["agent", "-retry-interval=1s", *SETTINGS])
+        self._elsewhere = dict(zip(self.ELSEWHERE, others, strict=True))
         self.node = host.name
         self.is_far = is_far
         self.http = f"http://{host.client_address}:{HTTP_PORT}"
@@ -48,20 +56,34 @@ class Agent(Machine):
         self._apart = apart
         self._fills = 0
 
+    @classmethod
+    def host_names(cls, name: str) -> list[str]:
+        """Returns the hosts that the machine with this name needs."""
+        return [name, *(f"{name}-{process}" for process in cls.ELSEWHERE)]
+
+    @property
+    def server_address(self) -> str:
+        """The address with a server's port 8300."""
+        return self.place_of("consensus").host.address
+
     def commands(self) -> Mapping[str, Sequence[str]]:
-        command = [*self._command, f"-node={self.node}", f"-bind={self.host.address}", *self._flags()]
+        command = self._command_at(self._own_place)
         return {roles: [*command, f"-roles={roles}"] for roles in self._apart} or {"": command}
+
+    def _command_at(self, place: Place) -> list[str]:
+        where = [f"-data-dir={place.data}", f"-client={place.host.client_address}", f"-bind={place.host.address}"]
+        return [*self._command, f"-node={self.node}", *where, *self._flags()]
 
     @contextlib.contextmanager
     def with_disk(self) -> Iterator[None]:
-        """Mounts the data folder. On leaving, kills the processes and discards the folder."""
-        self.data.mkdir(parents=True)
-        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=0700", "tmpfs", str(self.data)], check=True, timeout=60)
-        try:
+        """Mounts the data folders. On leaving, kills the processes and discards the folders."""
+        with contextlib.ExitStack() as stack:
+            for place in self.places:
+                place.data.mkdir(parents=True)
+                subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=0700", "tmpfs", place.data], check=True, timeout=60)
+                stack.callback(subprocess.run, ["umount", "--lazy", place.data], check=False, timeout=60)
+            stack.callback(self.kill)
             yield
-        finally:
-            self.kill()
-            subprocess.run(["umount", "--lazy", str(self.data)], check=False, timeout=60)
 
     def supervise(self) -> None:
         """A process may refuse to start on a full disk, and is started again when there is room. It must not end for any other reason."""
@@ -82,18 +104,21 @@ class Agent(Machine):
         yield
         self._fills -= 1
         if not self._fills:
-            _resize(self.data, DISK_BYTES)
-            (self.data / BALLAST).unlink()
+            for place in self.places:
+                _resize(place.data, DISK_BYTES)
+                (place.data / BALLAST).unlink()
 
     def _fill(self) -> None:
         """The disk shrinks first, because to write hundreds of MB takes seconds. If the data has just grown, it keeps its size."""
-        _resize(self.data, min(DISK_BYTES, shutil.disk_usage(self.data).used + (1 << 20)), check=False)
-        with (self.data / BALLAST).open("ab", buffering=0) as file, contextlib.suppress(OSError):
-            while file.write(bytes(1 << 16)):
-                pass
+        for place in self.places:
+            _resize(place.data, min(DISK_BYTES, shutil.disk_usage(place.data).used + (1 << 20)), check=False)
+            with (place.data / BALLAST).open("ab", buffering=0) as file, contextlib.suppress(OSError):
+                while file.write(bytes(1 << 16)):
+                    pass
 
     def put_data_back(self) -> None:
-        _resize(self.data, DISK_BYTES)
+        for place in self.places:
+            _resize(place.data, DISK_BYTES)
         super().put_data_back()
         if self._fills:
             self._fill()

@@ -141,7 +141,7 @@ class Calls:
         """The server that the agent takes for the leader."""
         began = self._history.now_s()
         address = (await self.ask(agent, "GET", "/v1/status/leader")).body or ""
-        leader = next((each for each in servers if address.startswith(f"{each.host.address}:")), None)
+        leader = next((each for each in servers if address.startswith(f"{each.server_address}:")), None)
         self.note(Kind.LEADER, agent, "", began, leader.name if leader else "")
         return leader
 
@@ -149,7 +149,7 @@ class Calls:
         """The service in DNS, sorted: addresses for A, ``NODE:PORT@ADDRESS`` for SRV. Returns them and the problem."""
         question = dns.message.make_query(f"{SERVICE}.service.{PRIMARY + '.' if agent.is_far else ''}consul.", qtype, flags=0, use_edns=0)
         try:
-            answer = await dns.asyncquery.udp(question, agent.host.client_address, port=8600, timeout=DNS_LIMIT_S)
+            answer = await dns.asyncquery.udp(question, agent.place_of("dns").host.client_address, port=8600, timeout=DNS_LIMIT_S)
         except (dns.exception.DNSException, OSError) as error:
             return "", type(error).__name__
         records = [record for rrset in answer.answer for record in rrset]

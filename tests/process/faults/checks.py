@@ -21,6 +21,7 @@ from .schedule import (
     INTRUDERS,
     NETWORK,
     PUT_BACK,
+    REPLICAS,
     RESTORE_ETCD,
     SOME_STAY_OFF,
     TOKENS,
@@ -42,8 +43,8 @@ HAND_OVER_S: Final = 10.0
 WRONG_S: Final = 60.0
 """After answers have been wrong for this time, the status must show it."""
 CLOCKS_AGREE_S: Final = 0.1
-HARMLESS: Final = (*CLOCKS, *INTRUDERS, TOKENS)
-"""Faults that keep no process from its work."""
+HARMLESS: Final = (*CLOCKS, *INTRUDERS, *REPLICAS, TOKENS)
+"""Faults that keep no node from its work."""
 
 
 def reads_are_linearizable(history: History) -> list[str]:

@@ -12,6 +12,7 @@ import math
 import signal
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
+from functools import partial
 from typing import Final
 
 from tests.support.pressure import extra_s, overload, stretched
@@ -24,8 +25,8 @@ from .comparison import Comparison
 from .fleet import SERVER_ROLES, SPARE, Fleet
 from .history import Absence, History, Rollback, Stall
 from .load import Load
-from .machine import Machine, all_of
-from .schedule import FILL_ETCD, PUT_BACK, SOME_STAY_OFF, TOKENS
+from .machine import Machine, all_of, hosts_of
+from .schedule import FILL_ETCD, FREEZE_HOST, HOSTS, KILL_HOST, PUT_BACK, SOME_STAY_OFF, TOKENS
 from .strike import SECOND_AFTER_S, Strike
 
 LEAVE_LIMIT_S: Final = 60.0
@@ -90,12 +91,14 @@ class Faults:
             "a cloned data folder": lambda it: self._intrude(it, is_clone=True),
             "the leader's clock is ahead": lambda it: self._step_clock(it, it.cast.leader, 1),
             "the leader's clock is behind": lambda it: self._step_clock(it, it.cast.leader, -1),
-            "a clock is wrong": lambda it: self._step_clock(it, it.rng.choice(fleet.all), it.rng.choice((1, -1))),
+            "a clock is wrong": lambda it: self._step_clock(it, it.rng.choice(fleet.serving), it.rng.choice((1, -1))),
             "the leader's disk hangs": self._hang_leaders_disk,
             "a disk hangs": lambda it: self._hang_disk(it, it.rng.choice(fleet.all)),
             "the leader's catalog stops": lambda it: self._stall(it, it.cast.leader.paused("catalog")),
             "a role stops": lambda it: self._pause(it, it.rng.choice([*servers, it.cast.leader]), it.rng.choice(SERVER_ROLES)),
-            TOKENS: lambda it: self._load.churn_tokens(it.rng.choice(fleet.clients), self._for(it, 4, 8) * min(overload(), 4)),
+            TOKENS: lambda it: self._load.churn_tokens(
+                it.rng.choice([*fleet.clients, *fleet.replicas]), self._for(it, 4, 8) * min(overload(), 4)
+            ),
             "kill etcd's leader": lambda it: self._kill(it, it.cast.etcd_leader, 2, 8),
             "kill most of etcd": lambda it: self._kill(it, it.rng.sample(members, it.rng.choice((2, 3))), 1, 10),
             "pause a member": lambda it: self._pause(it, it.rng.choice([*members, *it.cast.etcd_leader])),
@@ -105,7 +108,21 @@ class Faults:
             "the leader loses etcd": lambda it: self._divide(it, [it.cast.leader], lan.partition, members),
             "the servers lose a member": lambda it: self._divide(it, it.rng.sample(members, 1), lan.partition, servers),
             "etcd's answers are lost": lambda it: self._divide(it, members, lan.silence, [it.cast.leader, it.rng.choice(servers)]),
+            **dict.fromkeys(HOSTS, self._lose_host),
+            "replace a replica": partial(self._harm_replica, harm=Machine.killed),
+            "freeze a replica": partial(self._harm_replica, harm=Machine.paused),
+            "cut off a replica": partial(self._harm_replica, harm=partial(self._parted, others=fleet.machines)),
+            "stop two replicas": lambda it: self._stop(it, it.rng.choice(fleet.replicas)),
         }
+
+    def host_lost(self, server: Agent, fault: str) -> AbstractContextManager[None]:
+        """Returns the state of a split server under one of ``HOSTS``."""
+        way, role = HOSTS[fault]
+        if way == KILL_HOST:
+            return server.killed(role)
+        if way == FREEZE_HOST:
+            return server.paused(role)
+        return self._parted(server, role, [server])
 
     def mend_lasting(self) -> None:
         while self.lasting:
@@ -157,24 +174,54 @@ class Faults:
         services = self._fleet.services
         self._let_last(services.failure_of(strike.rng.choice(sorted(services.deployed))))
 
+    # Split servers and replicas
+
+    async def _lose_host(self, strike: Strike) -> None:
+        """Hits the leader in two of three cases, and then lasts until another server leads."""
+        if strike.rng.random() < 2 / 3:
+            await self._stall(strike, self.host_lost(strike.cast.leader, strike.name))
+            return
+        (follower,) = strike.hit([strike.follower_among(self._fleet.servers)])
+        with self.host_lost(follower, strike.name):
+            await asyncio.sleep(self._for(strike, 3, 12))
+
+    async def _harm_replica(self, strike: Strike, harm: Callable[[Machine, str], AbstractContextManager[None]]) -> None:
+        (pair,) = strike.hit(strike.rng.sample(self._fleet.replicas, 1))
+        with harm(pair, strike.rng.choice(("gateway", "dns"))):
+            await asyncio.sleep(self._for(strike, 1, 12))
+
+    @contextlib.contextmanager
+    def _parted(self, machine: Machine, process: str, others: Sequence[Machine]) -> Iterator[None]:
+        """Cuts the links between the host of one process and the hosts of ``others``."""
+        own = machine.place_of(process).host.name
+        with self._harming_links():
+            self._fleet.lan.partition([own], [host for host in hosts_of(others) if host != own])
+            yield
+
     # Addresses and names
 
     async def _give_new_addresses(self, strike: Strike) -> None:
         fleet, rng = self._fleet, strike.rng
         agents = rng.choice([[strike.cast.leader], rng.sample(fleet.clients, 1), fleet.servers, fleet.all])
-        await self._move(strike, agents, [fleet.lan.new_address() for _ in agents])
+        await self._move(strike, agents, [fleet.lan.new_address() for _ in hosts_of(agents)])
 
     async def _swap_addresses(self, strike: Strike, agents: Sequence[Agent]) -> None:
         """No agent keeps its address."""
         ring = strike.rng.sample(agents, len(agents))
-        await self._move(strike, ring, [agent.host.address for agent in (*ring[1:], ring[0])])
+        await self._move(strike, ring, [place.host.address for agent in (*ring[1:], ring[0]) for place in agent.places])
 
     async def _move(self, strike: Strike, agents: Sequence[Agent], addresses: Sequence[str]) -> None:
-        """The servers start one after the other, so that each calls the old addresses of those that gossip has not found yet."""
+        """The servers start one after the other, so that each calls the old addresses of those that gossip has not found yet.
+        Replicas are replaced unless a majority of the addresses that they know still have a server."""
+        fleet = self._fleet
+        known = {server.server_address for server in fleet.servers}
         offs = {agent: agent.off() for agent in strike.hit(agents)}
         for off in offs.values():
             off.__enter__()
-        self._fleet.lan.move({agent.name: address for agent, address in zip(agents, addresses, strict=True)})
+        fleet.lan.move(dict(zip(hosts_of(agents), addresses, strict=True)))
+        if sum(server.server_address in known for server in fleet.servers) <= len(known) // 2:
+            with all_of(pair.off() for pair in fleet.replicas):
+                strike.hit([*agents, *fleet.replicas])
         for agent, off in offs.items():
             await asyncio.sleep(self._for(strike, 2, 4) + extra_s(0.3) if agent in self._fleet.servers else self._for(strike, 0, 1))
             off.__exit__(None, None, None)
@@ -202,13 +249,13 @@ class Faults:
 
     async def _step_clock(self, strike: Strike, agent: Agent, direction: int) -> None:
         strike.hit([agent])
-        with agent.hardware.clock_ahead(direction * strike.rng.choice(STEPS_S)):
+        with strike.hardware_of(agent).clock_ahead(direction * strike.rng.choice(STEPS_S)):
             await self._calls.ask(agent, "PUT", "/v1/kv/under-a-wrong-clock", body=str(strike.began_s).encode())
             await asyncio.sleep(self._for(strike, 0, 6))
 
     async def _hang_disk(self, strike: Strike, agent: Agent) -> None:
         strike.hit([agent])
-        with agent.hardware.disk_hanging():
+        with strike.hardware_of(agent).disk_hanging():
             await asyncio.sleep(self._for(strike, 3, 12))
 
     async def _hang_leaders_disk(self, strike: Strike) -> None:
@@ -216,7 +263,8 @@ class Faults:
         if self._fleet.etcd.members:
             await self._hang_disk(strike, strike.cast.leader)
         else:
-            await self._stall(strike, strike.cast.leader.hardware.disk_hanging())
+            leader = strike.cast.leader
+            await self._stall(strike, leader.hardware[leader.place_of("consensus").host].disk_hanging())
 
     async def _stall(self, strike: Strike, state: AbstractContextManager[object]) -> None:
         """Keeps the leader in a state in which it makes no progress, until another server leads."""
@@ -247,15 +295,15 @@ class Faults:
     ) -> None:
         """Cuts the links to the other machines, or to those ``among`` them."""
         with self._harming_links():
-            cut([each.name for each in strike.hit(side)], [each.name for each in among or self._fleet.machines if each not in side])
+            cut(hosts_of(strike.hit(side)), hosts_of(each for each in among or self._fleet.machines if each not in side))
             await asyncio.sleep(self._for(strike, 3, 12))
 
     async def _delay_packets(self, strike: Strike) -> None:
         """Of the leader and others, each for itself."""
         others = strike.rng.sample([each for each in self._fleet.machines if each is not strike.cast.leader], 2)
         with self._harming_links():
-            for machine in strike.hit([strike.cast.leader, *others]):
-                self._fleet.lan.delay(machine.name)
+            for host in hosts_of(strike.hit([strike.cast.leader, *others])):
+                self._fleet.lan.delay(host)
             await asyncio.sleep(self._for(strike, 4, 12))
 
     async def _lose_packets(self, strike: Strike) -> None:
@@ -265,14 +313,14 @@ class Faults:
             await self._cut_and_mend(strike, hold_s, 2)
             return
         with self._harming_links():
-            for machine in strike.hit(self._fleet.machines):
-                self._fleet.lan.lose(machine.name)
+            for host in hosts_of(strike.hit(self._fleet.machines)):
+                self._fleet.lan.lose(host)
             await asyncio.sleep(hold_s)
 
     async def _cut_and_mend(self, strike: Strike, seconds: float, cut: int) -> None:
         """Some links are cut at each step, and about a third of all mended."""
         lan, until = self._fleet.lan, self._history.now_s() + seconds
-        names = [machine.name for machine in strike.hit(self._fleet.machines)]
+        names = hosts_of(strike.hit(self._fleet.machines))
         links = [(here, there) for here in names for there in names if here != there]
         with self._harming_links():
             while self._history.now_s() < until:

@@ -13,12 +13,13 @@ from typing import Final
 
 from tests.support.waiting import eventually
 
-from ..harness.lan import Lan
+from ..harness.lan import Host, Lan
 from ..harness.program import Program, prepared_rostra
 from . import access, external
 from .access import FAR, PRIMARY
 from .agent import Agent
 from .etcd import Etcd
+from .layouts import Replicas, SplitServer
 from .machine import Machine
 from .mode import Mode
 from .services import FIRST_PORT, Services
@@ -27,6 +28,7 @@ START_LIMIT_S: Final = 60.0
 SERVER_ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
 CLIENT_ROLES: Final = ("gossip", "local", "dns", "gateway")
 CLIENTS: Final = ("c1", "c2")
+REPLICAS: Final = ("r1", "r2")
 MEMBERS: Final = ("e1", "e2", "e3")
 FAR_SERVER: Final = "far-server"
 FAR_CLIENT: Final = "far-client"
@@ -48,10 +50,16 @@ class Fleet:
         self._program = program
         self._folder = folder
         self._secrets = folder / "secrets"
+        self._first_issuers: list[str] = []
+        """The addresses that the invitations name."""
         names = [f"s{number}" for number in range(1, servers + 1)]
         members = MEMBERS if mode.engine == "etcd" else ()
         far = (FAR_SERVER, FAR_CLIENT) if mode.datacenters == 2 else ()
-        self.lan = Lan([*names, *CLIENTS, *members, *far, SPARE])
+        replicas = REPLICAS if mode.has_replicas else ()
+        self._kinds: dict[str, type[Agent]] = dict.fromkeys([*names, *CLIENTS, *far, SPARE], Agent) | dict.fromkeys(replicas, Replicas)
+        if mode.is_split:
+            self._kinds |= dict.fromkeys([*names, *far[:1]], SplitServer)
+        self.lan = Lan([*(host for name, kind in self._kinds.items() for host in kind.host_names(name)), *members])
         self.services = Services(self.lan.own_address)
         self.services.deployed |= {f"{name}:{FIRST_PORT}" for name in CLIENTS}
         self.etcd = Etcd([self.lan.hosts[name] for name in members], folder, has_tls=mode.security == "secure")
@@ -61,8 +69,12 @@ class Fleet:
         """The agents of the primary datacenter."""
         self.far = [self._agent(name, name, is_server=name == FAR_SERVER) for name in far]
         """The server and the client of the second datacenter."""
-        self.everywhere = [*self.all, *self.far]
-        self.machines: Sequence[Machine] = [*self.all, *self.etcd.members]
+        self.replicas = [Replicas(self._hosts(name), program, folder, self._flags_of_replica) for name in replicas]
+        self.serving = [*self.all, *self.replicas]
+        """What answers HTTP and DNS in the primary datacenter."""
+        self.nodes = [*self.all, *self.far]
+        self.everywhere = [*self.serving, *self.far]
+        self.machines: Sequence[Machine] = [*self.serving, *self.etcd.members]
         """What stands in the primary datacenter."""
         self.on_etcd = [*self.servers, *self.far[:1]] if members else []
         """The servers whose log is on etcd. The datacenters share one, each with its own prefix."""
@@ -73,7 +85,7 @@ class Fleet:
     @property
     def living(self) -> list[Agent]:
         """In the primary datacenter."""
-        return [agent for agent in self.all if agent.is_on]
+        return [agent for agent in self.serving if agent.is_on]
 
     @contextlib.contextmanager
     def running(self) -> Iterator[Fleet]:
@@ -83,13 +95,15 @@ class Fleet:
             stack.enter_context(self.services.running())
             stack.enter_context(self.etcd.running())
             stack.callback(lambda: self.intruder and self.intruder.kill())
-            for agent in self.everywhere:
+            for agent in self.nodes:
                 stack.enter_context(agent.with_disk())
+            for pair in self.replicas:
+                stack.callback(pair.kill)
             secret = self._init() if self.mode.security == "secure" else access.secret_of("operator")
             for server in self.servers:
                 server.start()
             self._prepare(self.servers[0], secret)
-            for agent in (*self.clients, *self.far):
+            for agent in (*self.clients, *self.far, *self.replicas):
                 agent.start()
             for agent in self.far:
                 eventually(partial(agent.operate, "GET", "/v1/acl/token/self"), START_LIMIT_S, f"{agent.name} has the first copies")
@@ -110,9 +124,22 @@ class Fleet:
 
     def _init(self) -> str:
         """Runs ``rostra init``, and returns the secret of its management token."""
-        done = (self._program or prepared_rostra()).run(self._folder / "init", "init", str(self._secrets))
-        assert done.returncode == 0, done.stderr
+        self._first_issuers = self._issuers()
+        self._run("init", *([f"-servers={','.join(self._first_issuers)}"] if self.mode.is_split else []), str(self._secrets))
+        if self.mode.is_split:
+            for server in self.servers:
+                self._keep_secret(f"{server.name}.key", self._run("node", "key"))
         return str(re.findall(r"CONSUL_HTTP_TOKEN=['\"]?([\w-]+)", (self._secrets / "admin.env").read_text())[0])
+
+    def _run(self, *arguments: str) -> str:
+        """Runs a command of the operator, and returns what it prints."""
+        done = (self._program or prepared_rostra()).run(self._folder / "operator", *arguments)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def _keep_secret(self, name: str, text: str) -> None:
+        (self._secrets / name).touch(mode=0o600)
+        (self._secrets / name).write_text(text)
 
     def _prepare(self, server: Agent, secret: str) -> None:
         """Writes what the load and the other agents need."""
@@ -127,11 +154,35 @@ class Fleet:
         if self.mode.security == "secure":
             requests += access.requests_for_operator()
         elif self.has_acl:
-            requests += access.requests_for_agents({agent.name: FAR if agent.is_far else PRIMARY for agent in self.everywhere})
+            requests += access.requests_for_agents({agent.name: FAR if agent.is_far else PRIMARY for agent in self.nodes})
         if self.has_runners:
             requests += external.requests(self.services)
         for path, body in requests:
             server.operate("PUT", path, body, secret)
+        if self.replicas and self.mode.security == "secure":
+            invite = partial(self._run, "invite", "-edge", "-ttl=never", f"-http-addr={server.http}", f"-token={secret}")
+            self._keep_secret("edge.invite", eventually(invite, START_LIMIT_S, "the operator has an invitation for replicas"))
+
+    def _hosts(self, machine: str) -> list[Host]:
+        return [self.lan.hosts[name] for name in self._kinds[machine].host_names(machine)]
+
+    def _issuers(self) -> list[str]:
+        """Returns the addresses with an admission port, if the servers are split."""
+        return [server.place_of("catalog").host.address for server in self.servers if self.mode.is_split]
+
+    def _moved_issuers(self) -> list[str]:
+        """Returns those that the invitations do not name. A new machine needs them as flags."""
+        return [address for address in self._issuers() if address not in self._first_issuers] if self._first_issuers else []
+
+    def _flags_of_replica(self) -> list[str]:
+        """Returns flags with the present addresses of the servers."""
+        addresses = [server.server_address for server in self.servers]
+        if self.mode.security == "secure":
+            addresses += self._moved_issuers()
+            trust = [f"-invite-file={self._secrets / 'edge.invite'}"]
+        else:
+            trust = [f"-hcl={access.REPLICA_SETTINGS}"] if self.has_acl else []
+        return [f"-servers={','.join(addresses)}", *trust]
 
     def _agent(self, name: str, owner: str, *, is_server: bool) -> Agent:
         """It has the tokens of the machine ``owner``. Each start names the addresses that the servers have then."""
@@ -141,6 +192,7 @@ class Fleet:
             here, there = (self.far[:1], self.servers) if is_far else (self.servers, self.far[:1])
             found = [f"-datacenter={FAR if is_far else PRIMARY}", *self._trust(owner, is_server=is_server, is_far=is_far)]
             found += [f"-retry-join={server.host.address}" for server in here]
+            found += [f"-retry-join={address}" for address in self._moved_issuers() if name == SPARE]
             if self.has_runners and name in CLIENTS:
                 found.append(f"-hcl={external.settings(self.lan.own_address)}")
             if not is_server:
@@ -150,14 +202,15 @@ class Fleet:
                 return [*found, *self.etcd.flags_of_server([server.name for server in here].index(name))]
             return [*found, f"-bootstrap-expect={len(here)}"]
 
-        apart = () if self.mode.processes == 1 else SERVER_ROLES if is_server else CLIENT_ROLES
-        return Agent(self.lan.hosts[name], self._program, self._folder / name, flags, apart, is_far=is_far)
+        apart = () if self.mode.processes != 6 else SERVER_ROLES if is_server else CLIENT_ROLES
+        return self._kinds[name](self._hosts(name), self._program, self._folder, flags, apart, is_far=is_far)
 
     def _trust(self, owner: str, *, is_server: bool, is_far: bool) -> list[str]:
         """The flags for admission and access control."""
         if self.mode.security == "secure":
             backups = f"-backup-to={self._folder / owner / 'backups'}"  # the small disk has no room for them
             server = [f"-init-from={self._secrets / 'cluster.json'}", backups]
+            server += [f"-node-key-file={self._secrets / owner}.key"] if self.mode.is_split else []
             return [*(server if is_server else [f"-invite-file={self._secrets / 'invite'}"]), f"-hcl={access.SECURE_SETTINGS}"]
         return [f"-hcl={access.settings_of(owner, is_far=is_far)}"] if self.has_acl else []
 

@@ -58,7 +58,7 @@ class Load:
         writing += [self._make_history()]
         others = [self._read(), self._read(), self._read(), self._look_up(), self._look_up()]
         others += [Contender(self._calls, self._history, client, lock).run() for client in self._fleet.clients for lock in HOLDS_S]
-        others += [self.timers.pass_locks(), self.timers.renew_a_session(self._fleet.all)]
+        others += [self.timers.pass_locks(), self.timers.renew_a_session(self._fleet.serving)]
         others += [self.timers.use_dated_tokens()] if self._fleet.has_acl else []
         others += map(self._ask_for_status, self._fleet.everywhere)
         async with asyncio.TaskGroup() as self._tasks:
@@ -152,7 +152,7 @@ class Load:
                 await self._calls.status(agent)
 
     def _choose(self) -> Agent:
-        agents = self.favourites if self.favourites and self._rng.random() < 0.5 else self._fleet.all
+        agents = self.favourites if self.favourites and self._rng.random() < 0.5 else self._fleet.serving
         return self._rng.choice([agent for agent in agents if agent.is_on] or self._fleet.living or agents)
 
     def _choose_anywhere(self) -> Agent:

@@ -11,11 +11,25 @@ import signal
 import subprocess
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from ..harness.lan import Host
 from ..harness.program import Program
 from ..harness.running import Running
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Place:
+    """A host and a folder in which processes run."""
+
+    host: Host
+    program: Program
+    folder: Path
+
+    @property
+    def data(self) -> Path:
+        return self.folder / "data"
 
 
 class Machine:
@@ -27,11 +41,21 @@ class Machine:
         self.folder = folder
         self.data = folder / "data"
         self.log = folder / f"{host.name}.log"
-        self._program = program
+        self._own_place = Place(host, program, folder)
+        self._elsewhere: dict[str, Place] = {}
+        """The places of the processes that have a host of their own."""
         self._command = command
         self._processes: dict[str, Running] = {}
         self._offs = 0
         self._pauses: Counter[str] = Counter()
+        self._kills: Counter[str] = Counter()
+
+    @property
+    def places(self) -> list[Place]:
+        return [self._own_place, *self._elsewhere.values()]
+
+    def place_of(self, process: str) -> Place:
+        return self._elsewhere.get(process, self._own_place)
 
     @property
     def is_on(self) -> bool:
@@ -57,12 +81,20 @@ class Machine:
 
     def start(self) -> None:
         assert not self._processes
-        self._processes = {name: Running(self._program, self.folder, command) for name, command in self.commands().items()}
+        for name, command in self.commands().items():
+            if not self._kills[name]:
+                self._start(name, command)
 
-    def kill(self) -> None:
-        self._send(signal.SIGKILL, *self._processes)
-        while self._processes:
-            name, process = self._processes.popitem()
+    def _start(self, name: str, command: Sequence[str]) -> None:
+        place = self.place_of(name)
+        self._processes[name] = Running(place.program, place.folder, command)
+
+    def kill(self, *only: str) -> None:
+        """Kills all processes, or only those with these names."""
+        names = [name for name in self._processes if name in only or not only]
+        self._send(signal.SIGKILL, *names)
+        for name in names:
+            process = self._processes.pop(name)
             process.kill()
             with self.log.open("a") as log:
                 log.write(f"{process.output}\n--- the process {name and f'of {name} '}has ended\n")
@@ -83,6 +115,17 @@ class Machine:
         if self.is_on:
             self.kill()
             self.start()
+
+    @contextlib.contextmanager
+    def killed(self, name: str) -> Iterator[None]:
+        """Ends one process with SIGKILL, and starts a new one on leaving. The others run on."""
+        self.supervise()
+        self._kills[name] += 1
+        self.kill(name)
+        yield
+        self._kills[name] -= 1
+        if self.is_on and not self._kills[name]:
+            self._start(name, self.commands()[name])
 
     @contextlib.contextmanager
     def paused(self, *only: str) -> Iterator[None]:
@@ -110,14 +153,21 @@ class Machine:
 
     def copy_data(self) -> None:
         """The processes must be paused or off."""
-        _copy(self.data, self.folder / "copy")
+        for place in self.places:
+            _copy(place.data, place.folder / "copy")
 
     def put_data_back(self) -> None:
         """The processes must be off."""
-        for path in self.data.iterdir():
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
-        _copy(self.folder / "copy", self.data)
-        shutil.rmtree(self.folder / "copy")
+        for place in self.places:
+            for path in place.data.iterdir():
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
+            _copy(place.folder / "copy", place.data)
+            shutil.rmtree(place.folder / "copy")
+
+
+def hosts_of(machines: Iterable[Machine]) -> list[str]:
+    """Returns the names of all their hosts."""
+    return [place.host.name for machine in machines for place in machine.places]
 
 
 @contextlib.contextmanager

@@ -16,18 +16,27 @@ class Mode:
     security: Literal["open", "secure"]
     """Set up by hand, or by ``rostra init``."""
     datacenters: Literal[1, 2]
-    processes: Literal[1, 6]
-    """Of a server. With six, each role of a client has its own process too."""
+    processes: Literal[1, 3, 6]
+    """Of a server. Three have a host each. Six share one, and then each role of a client has its own process too."""
+    has_replicas: bool = False
+    """Whether DNS and the gateway also run as replicas, which belong to no node."""
 
     def __str__(self) -> str:
-        return f"{self.engine}-{self.security}-{self.datacenters}dc-{self.processes}p"
+        layout = "split" if self.is_split else f"{self.processes}p"
+        return f"{self.engine}-{self.security}-{self.datacenters}dc-{layout}{'-replicas' if self.has_replicas else ''}"
+
+    @property
+    def is_split(self) -> bool:
+        return self.processes == 3
 
     @property
     def is_offered(self) -> bool:
-        return self.security == "open" or self.datacenters == 1
+        if self.security == "open":
+            return True
+        return self.datacenters == 1 and not (self.is_split and self.engine == "etcd")
 
 
-_ALL: Final = itertools.starmap(Mode, itertools.product(("raft", "etcd"), ("open", "secure"), (1, 2), (1, 6)))
+_ALL: Final = itertools.starmap(Mode, itertools.product(("raft", "etcd"), ("open", "secure"), (1, 2), (1, 3, 6), (False, True)))
 OFFERED: Final[Mapping[str, Mode]] = {str(mode): mode for mode in _ALL if mode.is_offered}
 """By their names."""
 COVER: Final = (
@@ -37,4 +46,6 @@ COVER: Final = (
     Mode("raft", "open", 2, 1),
     Mode("raft", "open", 1, 1),
 )
-"""A smallest set in which every offered pair of values occurs. The slowest come first."""
+"""A smallest set in which every offered pair of values occurs, without split servers and replicas. The slowest come first."""
+INDEPENDENT: Final = Mode("raft", "secure", 1, 3, has_replicas=True)
+TESTED: Final = (*COVER, INDEPENDENT)

@@ -17,7 +17,7 @@ from .load import Load
 from .locks import KEPT, holder_in
 from .machine import all_of
 from .scenes import Scenes
-from .schedule import CUT_OFF, FILL_ETCD, NETWORK, PUT_BACK, RUNNERS, Round
+from .schedule import CUT_OFF, FILL_ETCD, LOST_HOST, NETWORK, PUT_BACK, RUNNERS, Round
 from .strike import SECOND_AFTER_S, Cast, Strike
 
 
@@ -33,7 +33,7 @@ class Nemesis:
         self._haste = haste
         self.doing = "the start"
         self._faults = Faults(fleet, history, calls, load, comparison, haste)
-        self._scenes = Scenes(fleet, history, calls, load, comparison)
+        self._scenes = Scenes(fleet, history, calls, load, comparison, self._faults)
         self._kinds = {**self._faults.by_name(), **self._scenes.by_name()}
 
     async def run(self, seed: int, rounds: Sequence[Round]) -> None:
@@ -53,7 +53,7 @@ class Nemesis:
                 if FILL_ETCD in names:  # only now, because it needs every member
                     await asyncio.to_thread(self._fleet.etcd.make_space)
                 external.change(self._fleet.services)
-                limit_s = AFTER_SPLIT_LIMIT_S if set(names) & {*NETWORK, *CUT_OFF, RUNNERS} else LIMIT_S
+                limit_s = AFTER_SPLIT_LIMIT_S if set(names) & {*NETWORK, *CUT_OFF, LOST_HOST, RUNNERS} else LIMIT_S
                 wanting = await self._recover(limit_s, is_last=number == len(rounds))
                 await self._scenes.compare_external()
             finally:
@@ -65,9 +65,8 @@ class Nemesis:
     async def _prepare(self, rng: random.Random, names: Round) -> Cast:
         """While all is well: moves the load, copies the storage if the round needs that, and then changes instances and tokens."""
         fleet = self._fleet
-        label, self._load.favourites = rng.choice(
-            [("all", ()), ("the servers", fleet.servers), ("the clients", fleet.clients), ("one agent", rng.sample(fleet.all, 1))]
-        )
+        groups = [("all", ()), ("the servers", fleet.servers), ("the clients", [*fleet.clients, *fleet.replicas])]
+        label, self._load.favourites = rng.choice([*groups, ("one agent", rng.sample(fleet.serving, 1))])
         self._history.shifts.append(Shift(self._history.now_s(), label))
         holder, _ = holder_in(await self._calls.ask(fleet.clients[0], "GET", f"/v1/kv/{KEPT}"))
         holder_first = sorted(fleet.clients, key=lambda client: client.name != holder)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Final
 
@@ -19,10 +20,11 @@ from .access import FAR, PRIMARY, REPLICATION, SERVICE
 from .agent import Agent
 from .calls import AFTER_FAILURE_S, Calls
 from .comparison import AFTER_SPLIT_LIMIT_S, LIMIT_S, PAUSE_S, WORK_S, Comparison
+from .faults import Faults
 from .fleet import Fleet
 from .history import History, Kind, Rollback
 from .load import REGISTERS, Load
-from .machine import Machine, all_of
+from .machine import Machine, all_of, hosts_of
 from .services import FIRST_PORT
 from .strike import Strike
 
@@ -30,6 +32,7 @@ ADMITS: Final = "the status is not well while a fault makes answers wrong"
 ALIKE: Final = "no two serving servers differ"
 TAGS_STAY: Final = "accepted tags are not lost"
 EXTERNAL: Final = "external nodes have their true status"
+STALE_ANSWERS: Final = "replicas without servers give their last answers, and no fresh ones"
 FULL_LIMIT_S: Final = 30.0
 """From the failure of a service until its agent says that etcd does not take the change."""
 AFTER_RESTORE_S: Final = 10.0
@@ -43,12 +46,13 @@ ORPHAN_PORT: Final = FIRST_PORT + 2
 class Scenes:
     """The load goes on meanwhile."""
 
-    def __init__(self, fleet: Fleet, history: History, calls: Calls, load: Load, comparison: Comparison) -> None:
+    def __init__(self, fleet: Fleet, history: History, calls: Calls, load: Load, comparison: Comparison, faults: Faults) -> None:
         self._fleet = fleet
         self._history = history
         self._calls = calls
         self._load = load
         self._comparison = comparison
+        self._faults = faults
 
     def by_name(self) -> Mapping[str, Callable[[Strike], Awaitable[None]]]:
         return {
@@ -63,6 +67,8 @@ class Scenes:
             schedule.TOKEN_SOURCE: lambda it: self._cut_off_source(it, self._copy_a_policy),
             schedule.VIEW_SOURCE: lambda it: self._cut_off_source(it, self._read_a_key),
             schedule.REPLICATION_TOKEN: self._delete_replication_token,
+            schedule.LOST_HOST: self._lose_host,
+            schedule.LONE_REPLICAS: self._cut_off_replicas,
         }
 
     async def deploy(self, client: Agent, port: int = FIRST_PORT + 1, token: str = "operator") -> None:
@@ -105,7 +111,7 @@ class Scenes:
             external.change(services)
             await self.compare_external()
         await self._comparison.until_true()
-        fleet.lan.partition([cut_off.name], [each.name for each in fleet.everywhere if each is not cut_off])
+        fleet.lan.partition([cut_off.name], hosts_of(each for each in fleet.everywhere if each is not cut_off))
         services.cut_off_runners |= {cut_off.host.address, cut_off.host.client_address}
         external.change(services)
         await self._demand(is_alive)
@@ -127,11 +133,14 @@ class Scenes:
     async def _cut_off_source(self, strike: Strike, send: Callable[[str], Awaitable[None]]) -> None:
         """A server loses its own datacenter, and keeps the other one. Then tokens and instances change. No API names the server that a
         stream of the second datacenter comes from, so ``send`` sends a large text through that stream, and the bytes are counted."""
-        far = self._fleet.far[0].host
-        before = far.received_bytes()
+
+        def count() -> Counter[str]:
+            return sum((place.host.received_bytes() for place in self._fleet.far[0].places), Counter())
+
+        before = count()
         await send(strike.rng.randbytes(MARKER_BYTES).hex())
-        received = far.received_bytes() - before
-        source = max(self._fleet.servers, key=lambda server: received[server.host.address])
+        received = count() - before
+        source = max(self._fleet.servers, key=lambda server: received[server.server_address])
         with self._cut_off(strike, source, self._fleet.machines):
             await self._delete_a_token()
             await self.deploy(strike.cast.spared)
@@ -141,7 +150,7 @@ class Scenes:
     @contextlib.contextmanager
     def _cut_off(self, strike: Strike, server: Agent, others: Sequence[Machine]) -> Iterator[None]:
         strike.hit([server])
-        self._fleet.lan.partition([server.name], [each.name for each in others if each is not server])
+        self._fleet.lan.partition(hosts_of([server]), hosts_of(each for each in others if each is not server))
         with self._comparison.without(server, is_reachable=False):
             yield
         self._fleet.lan.mend_all()
@@ -160,6 +169,41 @@ class Scenes:
         """The client reads keys on the stream of its views."""
         await self._insist(self._fleet.servers[0], "PUT", "/v1/kv/marker", text.encode())
         await self._insist(self._fleet.far[1], "GET", "/v1/kv/marker")
+
+    # Split servers and replicas
+
+    async def _lose_host(self, strike: Strike) -> None:
+        """One of ``HOSTS`` hits the leader, and lasts while tokens and instances change. Its node lives as long as its gossip runs."""
+        (server,) = strike.hit([strike.cast.leader])
+        fault = strike.rng.choice(list(schedule.HOSTS))
+        strike.name += f": {fault}"
+        way, role = schedule.HOSTS[fault]
+        has_gossip = role != "gossip" or way == schedule.PART_HOST
+        with self._faults.host_lost(server, fault), self._comparison.without(server, is_reachable=has_gossip):
+            await self._delete_a_token()
+            await self.deploy(strike.cast.spared)
+            await self._comparison.until_true()
+            await self._expect_trouble([strike.cast.spared, *([server] if has_gossip else [])])
+
+    async def _cut_off_replicas(self, strike: Strike) -> None:
+        """Two replicas lose all servers while tokens and instances change. They must catch up afterwards."""
+        pair = strike.rng.choice(self._fleet.replicas)
+        health = f"/v1/health/service/{SERVICE}"
+        addresses = " ".join(sorted(client.host.address for client in self._fleet.clients))
+
+        async def is_wrong() -> str:
+            stale, fresh = [await self._calls.ask(pair, "GET", path) for path in (f"{health}?stale", health)]
+            seen = {
+                "DNS": "".join(await self._calls.look_up(pair, "A")),
+                "a stale read": stale.problem or " ".join(sorted({entry["Node"]["Address"] for entry in stale.body})),
+                "a default read": "refused" if checks.CLEAR.match(fresh.problem) else fresh.problem or "answered",
+            }
+            expected = {"DNS": {addresses}, "a stale read": {addresses}, "a default read": {"refused"}}
+            return "; ".join(checks.differences(pair.name, expected, seen))
+
+        with self._cut_off(strike, pair, self._fleet.machines):
+            await self.deploy(strike.cast.spared)
+            await asyncio.gather(self._delete_a_token(), self._expect_trouble([pair]), self._judge(STALE_ANSWERS, is_wrong, WORK_S))
 
     # Tokens
 

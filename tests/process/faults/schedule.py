@@ -7,7 +7,7 @@ import random
 from collections.abc import Mapping, Sequence
 from typing import Final, TypeAlias
 
-from .mode import Mode
+from .mode import INDEPENDENT, Mode
 
 Round: TypeAlias = tuple[str, ...]
 """Faults that happen at once; a seed gives one or two. After each round, every agent must tell the truth again."""
@@ -53,6 +53,12 @@ ETCD_NETWORK: Final = ("cut off etcd's leader", "the leader loses etcd", "the se
 FILL_ETCD: Final = "fill etcd"
 ETCD: Final = ("kill etcd's leader", "kill most of etcd", "pause a member", "revoke and compact", FILL_ETCD, *ETCD_NETWORK)
 """In addition to ``ALL``, with the log on etcd."""
+KILL_HOST: Final = "kill the host of {}"
+FREEZE_HOST: Final = "freeze the host of {}"
+PART_HOST: Final = "the host of {} loses its siblings"
+HOSTS: Final = {way.format(role): (way, role) for way in (KILL_HOST, FREEZE_HOST, PART_HOST) for role in ("gossip", "consensus", "catalog")}
+"""With split servers: what each fault does, and to which process."""
+REPLICAS: Final = ("replace a replica", "stop two replicas", "freeze a replica", "cut off a replica")
 
 LEADER_LOSES_AGENTS: Final = "the leader loses the agents"
 FOLLOWER_LOSES_AGENTS: Final = "a follower loses the agents"
@@ -65,7 +71,9 @@ PASSWORD: Final = "etcd refuses the leader's password"
 TOKEN_SOURCE: Final = "the source of copied tokens is cut off"
 VIEW_SOURCE: Final = "the source of a view is cut off"
 REPLICATION_TOKEN: Final = "replication loses its token"
-"""These eleven are scenes: faults with several steps, which last until the agents have shown what they make of them. Each is a round."""
+LOST_HOST: Final = "a host of the leader stays away"
+LONE_REPLICAS: Final = "replicas miss changes"
+"""These thirteen are scenes: faults with several steps, which last until the agents have shown what they make of them. Each is a round."""
 CUT_OFF: Final = (LEADER_LOSES_AGENTS, FOLLOWER_LOSES_AGENTS, TOKEN_SOURCE, VIEW_SOURCE)
 
 BESIDE_INTRUDERS: Final = (
@@ -108,6 +116,12 @@ IN_BRIEF: Final[Mapping[Mode, Sequence[Round]]] = {
         ("a namesake", "the leader's clock is ahead"),
         (SOME_STAY_OFF, "all swap addresses"),
     ),
+    INDEPENDENT: (
+        (LOST_HOST,),
+        ("kill the host of consensus", "replace a replica"),
+        ("freeze the host of catalog", "cut off a replica"),
+        (LONE_REPLICAS,),
+    ),
 }
 """The runs of the tests. Together they have every scene, and a fault of each sort."""
 
@@ -121,13 +135,16 @@ DEALT: Final = 4
 
 def faults_of(mode: Mode) -> list[str]:
     """Without the scenes."""
-    impossible = (*(RENAMES if mode.security == "secure" else ()), *(ROLES if mode.processes == 1 else ()))
-    return [name for name in (*ALL, *(ETCD if mode.engine == "etcd" else ())) if name not in impossible]
+    impossible = (*(RENAMES if mode.security == "secure" else ()), *(ROLES if mode.processes != 6 else ()))
+    faults = [*ALL, *(ETCD if mode.engine == "etcd" else ()), *(HOSTS if mode.is_split else ()), *(REPLICAS if mode.has_replicas else ())]
+    return [name for name in faults if name not in impossible]
 
 
 def scenes_of(mode: Mode) -> list[str]:
     """Those that only this kind of mode has come first, so that the first seeds have them."""
-    scenes = [TOKEN_SOURCE, VIEW_SOURCE, REPLICATION_TOKEN] if mode.datacenters == 2 else []
+    scenes = [LOST_HOST] if mode.is_split else []
+    scenes += [LONE_REPLICAS] if mode.has_replicas else []
+    scenes += [TOKEN_SOURCE, VIEW_SOURCE, REPLICATION_TOKEN] if mode.datacenters == 2 else []
     scenes += [RESTORE_ETCD, FULL_ETCD, PASSWORD] if mode.engine == "etcd" else []
     return [*scenes, LEADER_LOSES_AGENTS, SERVICE_TOKEN, STARTS_ALONE, FOLLOWER_LOSES_AGENTS, RUNNERS]
 

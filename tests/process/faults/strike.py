@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
+from ..harness.hardware import Hardware
 from .agent import Agent
 from .machine import Machine
 
@@ -46,6 +47,11 @@ class Strike:
     def hit(self, machines: Sequence[Victim]) -> Sequence[Victim]:
         self.victims = list(machines)
         return machines
+
+    def hardware_of(self, agent: Agent) -> Hardware:
+        """Returns the clock and the disk of one of the agent's hosts."""
+        found = list(agent.hardware.values())
+        return self.rng.choice(found) if len(found) > 1 else found[0]
 
     def follower_among(self, servers: Sequence[Agent]) -> Agent:
         return self.rng.choice([server for server in servers if server is not self.cast.leader])

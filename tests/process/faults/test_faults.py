@@ -1,6 +1,6 @@
 """A cluster under load while everything that can go wrong does: what was acknowledged stays, what is read is true, and it heals.
 
-By default, one short run in each of five modes.
+By default, one short run in each of six modes.
 CONTRIBUTING.md lists the variables ``ROSTRA_FAULTS_…`` for other runs.
 """
 
@@ -27,7 +27,7 @@ from .comparison import Comparison
 from .fleet import Fleet
 from .history import History
 from .load import Load
-from .mode import COVER, OFFERED, Mode
+from .mode import OFFERED, TESTED, Mode
 from .nemesis import Nemesis
 from .report import render
 from .schedule import IN_BRIEF, RUNNERS, Round, has_access_control, rounds_of
@@ -40,7 +40,7 @@ SERVERS = [int(count) for count in os.environ.get("ROSTRA_FAULTS_SERVERS", "3").
 ROUNDS = [tuple(names.split(" + ")) for names in os.environ.get("ROSTRA_FAULTS_ROUNDS", "").split("; ") if names]
 REPORTS = os.environ.get("ROSTRA_FAULTS_REPORT", "")
 IS_BRIEF = not (SECONDS or ROUNDS)
-MODES = [OFFERED[name] for name in os.environ.get("ROSTRA_FAULTS_MODES", "").split(",") if name] or COVER
+MODES = [OFFERED[name] for name in os.environ.get("ROSTRA_FAULTS_MODES", "").split(",") if name] or TESTED
 NEEDS = {"raft": [], "etcd": [pytest.mark.interop("etcd", "etcdctl", "etcdutl")]}
 RUNS = [
     pytest.param(mode, seed, SERVERS[turn % len(SERVERS)], marks=NEEDS[mode.engine], id=f"{mode}-seed-{seed}")

@@ -8,7 +8,7 @@ from dataclasses import asdict
 
 import pytest
 
-from .mode import COVER, OFFERED, Mode
+from .mode import COVER, OFFERED, TESTED, Mode
 from .schedule import (
     BESIDE_INTRUDERS,
     IN_BRIEF,
@@ -23,10 +23,11 @@ from .schedule import (
 
 PLAIN = Mode("raft", "open", 1, 1)
 RICHEST = Mode("etcd", "open", 2, 6)
+SCENES = {scene for mode in OFFERED.values() for scene in scenes_of(mode)}
 
 
 def pairs_in(modes):
-    return {pair for mode in modes for pair in itertools.combinations(asdict(mode).items(), 2)}
+    return {pair for mode in modes for pair in itertools.combinations(list(asdict(mode).items())[:4], 2)}
 
 
 def names_in(runs):
@@ -34,28 +35,34 @@ def names_in(runs):
 
 
 def test_the_modes_of_the_tests_have_every_offered_pair_and_no_smaller_set_has() -> None:
-    offered = pairs_in(OFFERED.values())
+    on_one_host = [mode for mode in OFFERED.values() if not mode.is_split and not mode.has_replicas]
+    offered = pairs_in(on_one_host)
     assert len(offered) == 6 * 4 - 1, "only secure with two datacenters is not offered"
     assert pairs_in(COVER) == offered
-    assert not any(pairs_in(modes) == offered for modes in itertools.combinations(OFFERED.values(), len(COVER) - 1))
+    assert not any(pairs_in(modes) == offered for modes in itertools.combinations(on_one_host, len(COVER) - 1))
+
+
+def test_the_modes_of_the_tests_have_every_offered_value() -> None:
+    tested = {value for mode in TESTED for value in asdict(mode).items()}
+    assert tested == {value for mode in OFFERED.values() for value in asdict(mode).items()}
 
 
 def test_the_runs_of_the_tests_have_every_scene_and_only_what_their_modes_allow() -> None:
-    assert set(IN_BRIEF) == set(COVER)
-    assert names_in(IN_BRIEF.values()) >= set(scenes_of(RICHEST))
+    assert set(IN_BRIEF) == set(TESTED)
+    assert names_in(IN_BRIEF.values()) >= SCENES
     for mode, rounds in IN_BRIEF.items():
         assert names_in([rounds]) <= {*faults_of(mode), *scenes_of(mode)}
 
 
 def test_five_seeds_in_each_mode_have_every_scene() -> None:
-    assert names_in(rounds_of(mode, seed, 15) for mode in COVER for seed in range(1, 6)) >= set(scenes_of(RICHEST))
+    assert names_in(rounds_of(mode, seed, 15) for mode in TESTED for seed in range(1, 6)) >= SCENES
 
 
 def test_a_seed_repeats_its_faults() -> None:
     assert rounds_of(PLAIN, 7, 60) == rounds_of(PLAIN, 7, 60) != rounds_of(PLAIN, 8, 60)
 
 
-@pytest.mark.parametrize("mode", COVER, ids=str)
+@pytest.mark.parametrize("mode", TESTED, ids=str)
 def test_thirty_runs_of_a_minute_have_every_fault_and_many_pairs(mode: Mode) -> None:
     runs = [rounds_of(mode, seed, 60) for seed in range(1, 31)]
     rounds = [names for run in runs for names in run]
@@ -77,6 +84,6 @@ def test_no_round_has_two_moves_a_scene_with_another_fault_or_an_intruder_with_a
         assert not set(names) & set(INTRUDERS) or len(set(names) - set(BESIDE_INTRUDERS)) == 1
 
 
-@pytest.mark.parametrize("mode", COVER, ids=str)
+@pytest.mark.parametrize("mode", TESTED, ids=str)
 def test_one_long_run_has_every_fault(mode: Mode) -> None:
     assert names_in([rounds_of(mode, 1, 660)]) == {*faults_of(mode), *scenes_of(mode)}

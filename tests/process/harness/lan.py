@@ -147,8 +147,8 @@ class Lan:
     def silence(self, senders: Collection[str], receivers: Collection[str]) -> None:
         """None of the receivers hears any of the senders."""
         for sender in senders:
-            for receiver in receivers:
-                self.cut(sender, receiver)
+            self._cut.update((sender, receiver) for receiver in receivers)
+            _batch(self.hosts[sender].namespace, [self._entry(sender, receiver) for receiver in receivers])
 
     def partition(self, one: Collection[str], other: Collection[str]) -> None:
         """No host of one side hears any of the other."""
@@ -164,8 +164,9 @@ class Lan:
         self._shape(sender, LOSSY)
 
     def mend_all(self) -> None:
-        for sender, receiver in sorted(self._cut):
-            self.mend(sender, receiver)
+        cut, self._cut = sorted(self._cut), set()
+        for sender, links in itertools.groupby(cut, lambda link: link[0]):
+            _batch(self.hosts[sender].namespace, [self._entry(*link) for link in links])
         for sender in sorted(self._shaped):
             _tc(self.hosts[sender].namespace, "del")
         self._shaped.clear()

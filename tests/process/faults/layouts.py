@@ -1,0 +1,45 @@
+"""Agents whose processes have a host and a folder each: a split server, and a pair of replicas."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from .agent import SETTINGS, Agent
+
+ROLE_PORT: Final = 8503
+SPLIT_ROLES: Final = {"gossip": "gossip,local,dns,gateway", "consensus": "consensus", "catalog": "catalog"}
+"""The roles of each process of a split server. The first one has DNS and a gateway too, so that the test can ask this very server."""
+
+
+class SplitServer(Agent):
+    """A server on three hosts. Its own host is that of gossip."""
+
+    ELSEWHERE = ("consensus", "catalog")
+
+    def commands(self) -> Mapping[str, Sequence[str]]:
+        return {name: self._command_of(name) for name in SPLIT_ROLES}
+
+    def _command_of(self, name: str) -> list[str]:
+        place = self.place_of(name)
+        address = place.host.address
+        siblings = [f"-{other}={self.place_of(other).host.address}:{ROLE_PORT}" for other in SPLIT_ROLES if other != name]
+        own = [f"-roles={SPLIT_ROLES[name]}", f"-advertise={address}", f"-grpc-addr={address}:{ROLE_PORT}"]
+        return [*self._command_at(place), *own, *siblings]
+
+
+class Replicas(Agent):
+    """A replica of the gateway and one of DNS. They share nothing and are no node, but together they answer what an agent is asked."""
+
+    ELSEWHERE = ("dns",)
+
+    def commands(self) -> Mapping[str, Sequence[str]]:
+        flags = [*SETTINGS, *self._flags()]
+        return {role: [role, f"-client={self.place_of(role).host.client_address}", *flags] for role in ("gateway", "dns")}
+
+    def _start(self, name: str, command: Sequence[str]) -> None:
+        """Starts a new replica, which has no file of the one before."""
+        for folder in ("home", "tmp", "work"):
+            shutil.rmtree(self.place_of(name).folder / folder, ignore_errors=True)
+        super()._start(name, command)
