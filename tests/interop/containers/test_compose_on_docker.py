@@ -63,6 +63,44 @@ def test_a_cluster_returns_after_a_restart_of_docker_and_after_a_crash_of_gossip
 
 
 @with_image
+def test_replicas_are_scaled_up_and_down_and_return_after_a_restart_of_docker() -> None:
+    file = image.DOCKER / "compose-replicas.yaml"
+    with machines_of(DockerMachine) as [one]:
+        one.engine("load", "--input", image.archive())
+        one.compose(file, "up", "--detach")
+        token = one.compose(file, "run", "--rm", "-T", "init", "cat /secrets/admin/admin.env").partition("=")[2]
+
+        def published(service: str, port: str) -> list[str]:
+            own = [each for each in agents(one) if each["Config"]["Labels"]["com.docker.compose.service"] == service]
+            return [each["NetworkSettings"]["Ports"][port][0]["HostPort"] for each in own]
+
+        def writes() -> list[str]:
+            put = ("curl", "--silent", "--max-time", "20", "-XPUT", f"-HX-Consul-Token: {token}")
+            return [one.run(*put, f"127.0.0.1:{port}/v1/kv/a") for port in published("gateway", "8500/tcp")]
+
+        def lookups() -> list[str]:
+            return [one.run("dig", "@127.0.0.1", "-p", port, "+short", "server-1.node.consul") for port in published("dns", "8600/udp")]
+
+        def wait_until_all_serve(gateways: int, dns: int) -> None:
+            wait_for("each gateway takes a write", lambda: writes() == ["true"] * gateways)
+            wait_for("each replica of DNS answers", lambda: lookups() == [addresses(one)["server-1"]] * dns)
+            wait_for("all containers are healthy", lambda: health(one) == ["healthy"] * (AGENTS["compose.yaml"] + gateways + dns))
+
+        wait_until_all_serve(2, 2)
+        volumes = one.engine("volume", "ls", "--quiet")
+        for gateways, dns in ((5, 3), (1, 1)):
+            one.compose(file, "up", "--detach", f"--scale=gateway={gateways}", f"--scale=dns={dns}")
+            wait_until_all_serve(gateways, dns)
+        assert one.engine("volume", "ls", "--quiet") == volumes
+        assert {each["RestartCount"] for each in agents(one)} == {0}
+        assert "server-3" in one.compose(file, "exec", "-T", "client", "rostra", "members", "-http-addr=gateway:8500", f"-token={token}")
+
+        one.shut_down_engine()
+        one.start_engine()
+        wait_until_all_serve(1, 1)
+
+
+@with_image
 def test_the_agent_of_the_guide_registers_what_another_machine_reaches_and_returns_with_docker() -> None:
     once, on_each = (each.text for each in blocks(ROOT / "docs/guides/use/agent-in-container.md"))
     with machines_of(DockerMachine, 2) as (one, two):

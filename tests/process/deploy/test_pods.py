@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.kubernetes.chart import NAMESPACE, SERVERS, Objects, pods_in, rendered, started
+from tests.interop.kubernetes.chart import NAMESPACE, REPLICAS, SERVERS, Objects, pods_in, rendered, started
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
 from tests.unit.agent.tls.pki import Pki
@@ -37,6 +37,12 @@ VALUES = "--set-json=" + json.dumps({
     "backups": {"to": BACKUPS},
 })  # fmt: skip
 RESTORE = f"--set=servers.replicas=1,backups.restoreFrom={BACKUPS}"
+REGISTER = """
+import sys
+from rostra.client import Service, sync
+with sync.registered(Service("web"), sys.argv[1:], timeout=None):
+    print("registered")
+"""
 
 
 class Pods:
@@ -63,13 +69,13 @@ class Pods:
     def replace_secrets(self) -> None:
         files = {file.name: file.read_text() for file in (self._folder / "secrets").iterdir()}
         self.secrets |= {"rostra-servers": files, "rostra-clients": files}
-        self._token = re.findall(r"CONSUL_HTTP_TOKEN=\W?([\w-]+)", files["admin.env"])[0]
+        self.token = re.findall(r"CONSUL_HTTP_TOKEN=\W?([\w-]+)", files["admin.env"])[0]
 
     def run(self, address: str, *words: str) -> None:
         """Runs a command of the operator at the agent with this address."""
         rostra = this_rostra()
         program = Program([*self._network.prefix, *rostra.command], rostra.environment)
-        done = program.run(self._folder, *words, env={"CONSUL_HTTP_ADDR": f"{address}:8500", "CONSUL_HTTP_TOKEN": self._token})
+        done = program.run(self._folder, *words, env={"CONSUL_HTTP_ADDR": f"{address}:8500", "CONSUL_HTTP_TOKEN": self.token})
         assert done.returncode == 0, done.stdout + done.stderr
 
     def lose(self, name: str) -> None:
@@ -96,7 +102,7 @@ class Pods:
     def ask(self, address: str, path: str, *flags: str, token: str | None = None) -> str:
         if not all(process.is_running for pod in self.running.values() for process in pod):
             raise RuntimeError("an agent ended")
-        header = f"X-Consul-Token: {self._token if token is None else token}"
+        header = f"X-Consul-Token: {self.token if token is None else token}"
         return self.curl("-H", header, *flags, f"http://{address}:8500/v1/{path}")
 
     def curl(self, *words: str) -> str:
@@ -158,6 +164,36 @@ def test_the_pods_form_a_closed_cluster_and_return_after_new_secrets_and_losses(
         pods.start_servers(servers)
         for address in ("127.0.51.1", CLIENT):
             pods.wait_for(address, "kv/motto?raw&consistent", "^later")
+
+
+@pytest.mark.interop("dig")
+def test_replicas_that_start_before_the_servers_become_ready_and_answer(tmp_path: Path, network: Network) -> None:
+    gateway, dns, server = "127.0.54.1", "127.0.54.2", "127.0.50.1"
+    with Pods(tmp_path, network, rendered(REPLICAS, "--set=servers.replicas=1")) as pods:
+
+        def probes(path: str) -> str:
+            return pods.curl("--write-out", " %{http_code}\n", *(f"http://{host}:9107/health/{path}" for host in (gateway, dns)))
+
+        pods.start_servers({})
+        pods.start("gateway-replica", "gateway", gateway)
+        pods.start("dns-replica", "dns", dns)
+        for name in ("gateway", "dns"):
+            pods.running[name][0].wait_for_line("no server has admitted", START_LIMIT_S)
+        assert " 200" not in probes("ready")
+        pods.start_servers({"rostra-server-0": server})
+        eventually(lambda: probes("ready").count(" 200") == 2, START_LIMIT_S, "both replicas are ready")
+        assert probes("live").count(" 200") == 2
+
+        pods.wait_for(gateway, "catalog/nodes", "rostra-server-0")
+        assert pods.ask(gateway, "kv/motto", "-XPUT", "-dhello") == "true"
+        verified = ("--cacert", f"{tmp_path}/secrets/authority.pem", "--connect-to", f"::{gateway}:")
+        assert "Permission denied" in pods.curl(*verified, "-XPUT", "https://client.dc1.consul:8501/v1/kv/motto")
+        assert "<title>" in pods.curl(*verified, "https://client.dc1.consul:8501/ui/")
+        variables = {"CONSUL_CACERT": verified[1], "CONSUL_TLS_SERVER_NAME": "client.dc1.consul", "CONSUL_HTTP_TOKEN": pods.token}
+        done = Program([*network.prefix, sys.executable, "-c", REGISTER]).run(tmp_path, f"https://{gateway}:8502", env=variables)
+        assert done.stdout == "registered\n", done.stderr
+        dig = [*network.prefix, "dig", f"@{dns}", "-p8600", "+short", "rostra-server-0.node.consul"]
+        eventually(lambda: subprocess.check_output(dig, text=True).split() == [server], START_LIMIT_S, "DNS has the server")
 
 
 @pytest.mark.interop("etcd")
