@@ -9,6 +9,7 @@ from playwright.sync_api import BrowserContext, expect
 from tests.support.waiting import eventually
 
 from ..process.admission.machines import SOON_S, site_in
+from ..process.admission.test_replicas import exits_as_removed, serves, start_replica
 from .conftest import visiting
 
 
@@ -54,3 +55,25 @@ def test_a_removed_node_is_no_member_and_its_gossip_key_is_changed(tabs: Browser
 
         assert [each["Node"] for each in server.api.get("/v1/acl/nodes").json()] == ["server"]
         assert before.isdisjoint(gossip_keys())
+
+
+def test_a_replica_is_shown_below_the_nodes_and_its_removal_changes_no_key(tabs, tmp_path):
+    with site_in(tmp_path) as site:
+        server = site.first("server", "-ui")
+        replica = start_replica(site, "dns", server, f"-invite={server.invite(Edge=True)}")
+        name, before = serves(replica, server), server.api.get("/v1/operator/keyring").json()
+        with visiting(tabs, server.api.address) as visitor:
+            page, dialog = visitor.page, visitor.page.get_by_role("dialog")
+            visitor.open()
+            page.evaluate("token => sessionStorage.setItem('rostra.token', token)", site.token)
+            visitor.open("dc1/nodes")
+            expect(page.get_by_role("table", name="Replicas").locator("tbody tr", has_text=name)).to_contain_text("reporting")
+            visitor.check_accessibility()
+            visitor.open("dc1/members")
+            expect(page.get_by_role("table", name="Invitations")).to_contain_text("replicas")
+            page.locator("tr", has_text=name).get_by_role("button", name="Remove …").click()
+            dialog.get_by_role("textbox").fill(name)
+            visitor.click(f"Remove {name}")
+            expect(dialog.get_by_role("status")).to_contain_text("no gossip key to change")
+        exits_as_removed(replica)
+        assert server.api.get("/v1/operator/keyring").json() == before

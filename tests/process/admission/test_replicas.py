@@ -1,0 +1,103 @@
+"""Replicas of DNS and the gateway in a secure cluster: they enter with an invitation, follow its secrets, and exit when removed."""
+
+from __future__ import annotations
+
+import signal
+
+import pytest
+
+from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.support.waiting import eventually
+
+from .machines import SOON_S, site_in
+from .split_servers import load_token
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
+
+
+def start_replica(site, name, server, invitation):
+    """``invitation`` is a flag."""
+    replica = site.machine(name)
+    replica.data.mkdir()
+    replica.api.act_for(site.token)
+    return replica.start("-roles=dns,gateway", f"-servers={server.host}:{site.ports.server}", invitation)
+
+
+def serves(replica, server):
+    """Waits until it writes, and answers DNS with its own token. Returns its name."""
+
+    def works():
+        return replica.api.put("/v1/kv/serves").is_success and replica.dns.addresses(f"{server.name}.node.consul") == [server.host]
+
+    try:
+        eventually(works, SOON_S)
+    except AssertionError as error:
+        raise AssertionError(f"{error}\n{replica.output}") from None
+    return replica.api.get("/v1/agent/self").json()["Config"]["NodeName"]
+
+
+def exits_as_removed(replica):
+    process = replica.processes[-1]
+    assert process.wait(SOON_S) == 1
+    assert "is no member of the cluster" in process.output
+    assert "Traceback" not in process.output
+
+
+def test_replicas_follow_the_secrets_and_exit_when_they_are_removed(tmp_path):
+    with site_in(tmp_path) as site:
+        server = site.first("server")
+        (file := tmp_path / "edge.invite").write_text(server.cli("invite", "-edge", "-ttl=never"))
+        kept = start_replica(site, "kept", server, f"-invite-file={file}")
+        frozen = start_replica(site, "frozen", server, f"-invite={server.invite()}")
+        kept_name, frozen_name = serves(kept, server), serves(frozen, server)
+        assert "only replicas" in site.machine("web").start(f"-invite-file={file}").refusal()
+        assert [each["Node"] for each in kept.api.get("/v1/catalog/nodes").json()] == ["server"]
+        assert "replicas" in server.cli("invite", "list")
+        assert [line.split()[1] for line in kept.cli("node", "list").splitlines()[1:]] == ["replica", "replica", "server"]
+        assert f"{frozen_name}  reporting" in eventually(lambda: kept.cli("status"), SOON_S)
+
+        def authority():
+            return server.api.get("/v1/operator/secrets/holders").json()["Fingerprints"][0]
+
+        before = authority()
+        frozen.processes[0].send(signal.SIGSTOP)
+        kept.cli("rotate", "authority")
+        assert authority() != before
+        frozen.processes[0].send(signal.SIGCONT)
+        serves(frozen, server)
+
+        assert "gossip" not in server.cli("node", "remove", frozen_name)
+        exits_as_removed(frozen)
+        assert list(frozen.data.iterdir()) == []
+        assert serves(frozen.start(), server) != frozen_name
+
+        done = server.run("rotate", "all", f"-keep=server,{kept_name}", "-yes", str(tmp_path / "secrets"))
+        assert done.returncode == 0, done.stderr
+        assert "each replica that is not kept exits" in done.stderr
+        exits_as_removed(frozen)
+        assert "revoked" in frozen.start().refusal()
+        load_token(site)
+        kept.api.act_for(site.token)
+        assert serves(kept, server) == kept_name
+        serves(start_replica(site, "new", server, f"-invite-file={tmp_path / 'secrets' / 'edge.invite'}"), server)
+
+
+def test_a_replica_waits_until_the_last_server_of_version_0_5_is_upgraded(tmp_path):
+    try:
+        older = prepared_version(last_version())
+    except NoHistory as error:
+        pytest.skip(str(error))
+    with site_in(tmp_path) as site:
+        present, site.program = site.program, older
+        old = site.first("old")
+        site.program = present
+        new = site.machine("new").start(f"-invite={old.invite(Server=True)}").serves()
+        eventually(lambda: new.voters() == {"old", "new"}, SOON_S)
+        for server in (old, new):
+            assert "-edge needs version 0.6" in server.run("invite", "-edge").stderr
+        replica = start_replica(site, "dns", old, f"-invite={old.invite()}")
+        replica.processes[0].wait_for_line("replicas need version 0.6", SOON_S)
+        assert [each["Node"] for each in new.api.get("/v1/acl/nodes").json()] == ["new", "old"]
+        old.kill()
+        old.start()
+        serves(replica, new)
