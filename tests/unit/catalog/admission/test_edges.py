@@ -52,8 +52,12 @@ async def test_each_invitation_admits_its_kind_and_a_replica_gets_no_policy():
             await admit(world.role.admissions, await invite(world, for_edges=True), "web")
         with pytest.raises(PermissionDenied, match="for servers"):
             await admit_replica(world, for_servers=True)
-        policy, _ = await world.access.set(Policy("", "web", rules='service "web" { policy = "write" }'), create=True)
-        record = await admit_replica(world, policies=(Link(policy.id),))
+        policy = Policy(str(uuid.uuid4()), "web", rules='service "web" { policy = "write" }')
+        invitation = world.role.admissions.new_invitation(Invitation(policies=(Link(policy.id),)), None)
+        for command in (SetAccess(policy, create=True), invitation):  # the servicer reads rules in a thread, which virtual time outruns
+            await world.role.writes.write(command)
+        await world.role.admissions.admit(invitation.record.secret_id, 0, "dns", str(uuid.uuid4()), is_edge=True)
+        record = token_of(world, "dns")
         assert (record.is_edge, record.policies) == (True, ())
         assert [(each.name, each.state) for each in await world.access.admitted_nodes(only_edges=True)] == [("dns", "reporting")]
         assert (await world.access.remove_node("dns")).is_edge
