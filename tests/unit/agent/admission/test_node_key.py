@@ -1,0 +1,176 @@
+"""The processes of a server that share a key: their settings, and their reports to a real catalog."""
+
+from __future__ import annotations
+
+import hmac
+import uuid
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+from rostra.agent.admission import reporter
+from rostra.agent.admission.entry import enter
+from rostra.agent.admission.exchange import Renew, ask
+from rostra.agent.admission.gossip_view import GossipView
+from rostra.agent.admission.proof import signed
+from rostra.agent.admission.siblings import Siblings
+from rostra.agent.config import load
+from rostra.agent.node.own import OwnProcess
+from rostra.agent.node.relay import Relay
+from rostra.agent.tls.authority import make_key, public_part
+from rostra.catalog.admission import admissions
+from rostra.catalog.admission import secrets as keeper
+from rostra.common.admission.node_key import node_id_of, read_node_key, token_of
+from rostra.common.client_tls import client_context
+from rostra.common.model.identity import Identity
+from rostra.common.role_clients.secrets import SecretKind
+from rostra.errors import ConfigError, PermissionDenied, RostraError
+from rostra.v1.processes_pb2 import NodeProcess
+
+from .site import NAMES, new_file, site_in
+
+FILE = new_file()
+KEY = "-node-key-file=key"
+BEGINS = ("-init-from=cluster.json", "-bootstrap-expect=1")
+APART = ("-roles=consensus", "-gossip=127.0.0.1:1")
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for module, name in ((keeper, "LOOK_S"), (admissions, "TRY_AGAIN_S"), (reporter, "LOOK_S")):
+        monkeypatch.setattr(module, name, 0.01)
+    (tmp_path / "cluster.json").write_text(FILE.text)
+    for name in ("key", "other"):
+        (tmp_path / name).write_bytes(make_key())
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with site_in(tmp_path, FILE) as site:
+        yield site
+
+
+def loaded(*flags):
+    return load(["-bind=127.0.0.1", "-data-dir=data", *flags], {})
+
+
+def confirmed(site, node):
+    return site.world.role.driver.state.store.access.member(node.name).membership.epoch
+
+
+def reporter_among(node, listed):
+    view, siblings = GossipView("dc1"), Siblings(lambda: listed)
+    return reporter.Reporter(node.settings, node.identity, node.own, node, view, node.certificates.follow, siblings=siblings)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_the_token_and_the_id_are_those_of_rfc_5869_however_the_file_is_saved(tmp_path, encoding):
+    key = make_key()
+    (tmp_path / "saved").write_bytes(key.decode().replace("\n", "\r\n").encode(encoding))
+    extracted = hmac.digest(bytes(32), load_pem_private_key(key, None).private_numbers().private_value.to_bytes(32), "sha256")
+    for derive, purpose in ((token_of, b"rostra token of s1"), (node_id_of, b"rostra node ID of s1")):
+        expected = uuid.UUID(bytes=hmac.digest(extracted, purpose + b"\x01", "sha256")[:16], version=4)
+        assert derive(read_node_key(tmp_path / "saved"), "S1") == str(expected)
+
+
+@pytest.mark.parametrize(
+    ("flags", "words"),
+    [
+        ([KEY, "-node=s1", "-server"], "for a server of a secure cluster"),
+        ([KEY, "-node=s1", "-server", "-init"], "run rostra init"),
+        ([KEY, *BEGINS], "add -node"),
+        ([KEY, "-node=s1", *BEGINS, "-roles=catalog"], "add -gossip"),
+        ([KEY, "-node=s1", *BEGINS, "-bootstrap-expect=3"], "add -retry-join"),
+        ([KEY, "-node=s1", *BEGINS, f"-node-id={uuid.UUID(int=1)}"], "leave node_id out"),
+        ([KEY, "-node=s1", *BEGINS, '-hcl=consensus_engine = "etcd"'], "on etcd must share a data folder"),
+        ([KEY, "-node=s1", "-server", "-hcl=auto_encrypt { allow_tls = true }"], "with auto_encrypt"),
+        (["-node-key-file=cluster.json", "-node=s1", *BEGINS], "holds no private key"),
+        (["-node-key-file=absent", "-node=s1", *BEGINS], "absent: No such file"),
+    ],
+)
+def test_a_key_file_that_cannot_work_is_refused(tmp_path, flags, words):
+    with pytest.raises(ConfigError, match=f"node_key_file: .*{words}"):
+        loaded(*flags)
+    assert not (tmp_path / "data").exists()
+
+
+async def test_the_folder_keeps_its_key_and_refuses_another():
+    first = loaded(KEY, "-node=s1", *BEGINS, *APART)
+    await enter(first)
+    later = loaded(*APART).settings
+    assert (later.admission.is_apart, later.identity.node_id) == (True, first.settings.identity.node_id)
+    assert "PRIVATE KEY" not in repr(later)
+    with pytest.raises(ConfigError, match="has another key than other"):
+        loaded("-node-key-file=other", *APART)
+    await enter(loaded("-node=s1", *BEGINS, "-data-dir=whole"))
+    with pytest.raises(ConfigError, match="has a key of its own"):
+        loaded(KEY, "-data-dir=whole")
+
+
+async def test_a_role_without_files_exits_with_advice_when_gossip_answers_elsewhere(site):
+    own, door = site.server.keys.folder, f"-gossip=127.0.0.1:{site.port}"  # any port with TLS
+    by_hand = f'-hcl=tls {{ internal_rpc {{ ca_file = "{own.authority}" cert_file = "{own.certificate}" key_file = "{own.key}" }} }}'
+    for flags, words in (
+        ([*BEGINS, "-roles=catalog"], "-node-key-file"),
+        ([await site.invitation(), "-roles=dns"], "-servers"),
+        (["-server", by_hand, "-hcl=auto_encrypt { allow_tls = true }", "-roles=catalog"], "with auto_encrypt"),
+    ):
+        with pytest.raises(RostraError, match=f"has another data folder.*{words}"):
+            await enter(loaded(door, *flags))
+
+
+async def test_a_process_without_gossip_fetches_the_secrets_and_confirms_nothing(site):
+    node = await site.node("s3").start(KEY, await site.invitation(for_servers=True), *APART)
+    await site.rotate(SecretKind.GOSSIP_KEY)
+    await node.reporter.report()
+    assert (node.keys.heritage(), node.reporter.epoch) == (site.secrets, site.secrets.epoch)
+    assert (confirmed(site, node), node.gossip_keys) == (0, ())
+
+
+@pytest.mark.parametrize(("state", "waits"), [("running", True), ("waiting", True), ("unknown", True), ("down", False), ("stopped", False)])
+async def test_gossip_confirms_an_epoch_when_each_running_process_has_it(site, state, waits):
+    node = await site.node("s3").start(KEY, await site.invitation(for_servers=True))
+    catalog = NodeProcess(roles=["catalog"], state=state, keeps_secrets=True)
+    reports = reporter_among(node, [catalog, NodeProcess(roles=["dns"], state="running")])
+    await reports.report()
+    assert confirmed(site, node) == (0 if waits else site.secrets.epoch)
+    catalog.state, catalog.secrets_epoch = "running", site.secrets.epoch
+    await reports.report()
+    assert confirmed(site, node) == site.secrets.epoch
+
+
+async def test_a_process_that_gossip_does_not_answer_goes_on_reporting(site):
+    node = await site.node("s3").start(KEY, await site.invitation(for_servers=True), *APART)
+    gossip = NodeProcess(roles=["gossip"], state="running")
+    reports = reporter_among(node, [gossip])
+    assert not await reports.step()
+    gossip.state = "down"
+    assert await reports.step()
+
+
+async def test_only_the_key_of_the_server_itself_gets_its_files_without_a_record_in_the_log(site):
+    await site.server.reporter.report()
+    own, other = site.server.keys.folder.key.read_bytes(), make_key()
+    send = partial(ask, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
+
+    def report(shown, signing):
+        return send(partial(signed, Renew("unknown", public_part(shown).decode(), "", epoch=0, quiet=True), signing))
+
+    assert (await report(own, own)).heritage == site.secrets
+    for shown in (own, other):
+        with pytest.raises(PermissionDenied):
+            await report(shown, other)
+
+
+async def test_a_newcomer_stores_the_admission_ports(site):
+    assert (await site.client("web")).keys.folder.read_papers().issuers == (f"127.0.0.1:{site.port}",)
+
+
+def test_the_role_local_is_missed_before_it_has_ever_run():
+    for flags, is_missed in (([KEY], True), ([], False)):
+        own = OwnProcess(loaded(*flags, "-node=s1", *BEGINS, "-roles=gossip").settings, "", SimpleNamespace(roles=()), None)
+        relay = Relay(own, None, None, None, Identity("s1", "id", "dc1", server=True))
+        assert ("local" in [each.name for each in relay.processes()]) == is_missed
