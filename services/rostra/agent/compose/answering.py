@@ -111,7 +111,7 @@ def _build_views(assembly: Assembly) -> None:
 
     hub = assembly.hub = make_hub()
     servers = assembly.servers = Servers(upstreams, hub, hold_s, assembly.rng)
-    if settings.roles.is_replica or (role == "gateway" and not assembly.wiring.reaches("gossip")):
+    if settings.roles.is_replica or (role == "gateway" and not assembly.wiring.reaches("gossip") and not settings.roles.catalog_by_gossip):
         from rostra.agent.compose.replica import build_stand_ins
 
         build_stand_ins(assembly, upstreams)
