@@ -101,7 +101,7 @@ def console(cluster, client):
         page = browser.new_page(locale="en-GB")
         page.add_init_script(f"sessionStorage.setItem('rostra.token', '{cluster.site.token}')")
         visitor = Visitor(page, f"http://{AGENT}/ui/")
-        for path in PAGES:
+        for path in sized(("dc1/now", "dc1/services/web", "dc1/nodes", "dc1/cluster", "dc1/status"), full=PAGES):
             visitor.open(path)
         assert visitor.complaints == []
 
