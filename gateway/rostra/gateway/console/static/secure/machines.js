@@ -42,7 +42,10 @@ function columns(page, nodes) {
   return [
     { title: t("services.state"), class: "tight", cell: state },
     { title: t("machines.node"), class: "name", cell: ({ Node, Edge }) => (Edge ? Node : h("a", { href: toNode(Node) }, Node)) },
-    { title: t("machines.type"), cell: ({ Server, Edge }) => t(Server ? "machines.server" : Edge ? "machines.replica" : "machines.client") },
+    {
+      title: t("machines.type"),
+      cell: ({ Server, Edge }) => t(Server ? "machines.server" : Edge ? "machines.replica" : "machines.client"),
+    },
     { title: t("machines.address"), narrow: "under", cell: ({ Address }) => Address || t("state.unknown") },
     { title: t("machines.renewed"), narrow: false, cell: renewed },
     { title: t("invite.one"), narrow: false, cell: ({ InvitationID }) => shortId(InvitationID) },
