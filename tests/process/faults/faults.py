@@ -361,4 +361,6 @@ class Faults:
             for machine in self._fleet.storage:
                 machine.put_data_back()
             self._history.rollbacks.append(Rollback(strike.cast.copied_s, self._history.now_s()))
+            for pair in self._fleet.replicas:
+                pair.note_rollback(self._history.now_s() - strike.cast.copied_s)
         await self._load.watch_anew()

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import shutil
+import time
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Any, Final
 
 from .agent import SETTINGS, Agent
 
@@ -34,12 +35,33 @@ class Replicas(Agent):
 
     ELSEWHERE = ("dns",)
 
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._started_at: dict[str, float] = {}
+        self._forgotten: set[str] = set()
+
     def commands(self) -> Mapping[str, Sequence[str]]:
         flags = [*SETTINGS, *self._flags()]
         return {role: [role, f"-client={self.place_of(role).host.client_address}", *flags] for role in ("gateway", "dns")}
+
+    def note_rollback(self, lost_s: float) -> None:
+        """Notes that the servers have lost their last seconds, and with them the record of each replica that started then."""
+        self._forgotten |= {name for name, started_at in self._started_at.items() if started_at > time.monotonic() - lost_s}
+
+    def supervise(self) -> None:
+        """Replaces a replica that has exited because its record was rolled back. None must end for any other reason."""
+        for name, process in list(self._processes.items()):
+            if process in self._ended():
+                code, output = process.wait(), process.output
+                is_right = name in self._forgotten and code == 1 and "Start the replica again" in output
+                assert is_right, f"{name} of {self.name} ended by itself with {code}:\n{output[-2000:]}"
+                self.kill(name)
+                self._start(name, self.commands()[name])
 
     def _start(self, name: str, command: Sequence[str]) -> None:
         """Starts a new replica, which has no file of the one before."""
         for folder in ("home", "tmp", "work"):
             shutil.rmtree(self.place_of(name).folder / folder, ignore_errors=True)
+        self._started_at[name] = time.monotonic()
+        self._forgotten.discard(name)
         super()._start(name, command)
