@@ -122,3 +122,6 @@ def test_without_certificates_it_needs_a_token_for_all_nodes_and_its_clients_nee
             agent_pb2_grpc.AgentServiceStub(channel).GetSelf(agent_pb2.GetSelfRequest(), timeout=20)
     replica.api.act_for(token_with(server, "one", 'node "solo" { policy = "read" }'))
     assert members(replica) == ["solo"]
+    replica.api.act_for(ROOT)
+    states = {each["subject"]: each["state"] for each in replica.api.get("/v1/console/status").json()["verdicts"]}
+    assert states["access"] == "passing", "it has no node that its token would have to write"

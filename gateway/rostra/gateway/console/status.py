@@ -164,8 +164,10 @@ class Status(Subject):
             return verdicts.forbidden(AGENT_READ)
         if tokens is None:
             return verdicts.ACCESS_WITHOUT_BLOCK
-        agent = await _own_token(callers, tokens.for_agent)
-        dns = await _own_token(callers, tokens.for_dns) if settings.console.dns_port > 0 else None
+        is_node = self._backends.replica is None
+        has_dns = settings.console.dns_port > 0 and (is_node or any("dns" in each.roles for each in self._backends.processes()))
+        agent = await _own_token(callers, tokens.for_agent) if is_node else None
+        dns = await _own_token(callers, tokens.for_dns) if has_dns else None
         denies = settings.acl_default_policy == "deny"
         return verdicts.of_access(settings.node_name, settings.datacenter, agent, dns, report_only=settings.acl_report_only, denies=denies)
 

@@ -175,15 +175,16 @@ ACCESS_WITHOUT_BLOCK: Final = Verdict(
 )
 
 
-def of_access(node: str, datacenter: str, agent: OwnToken, dns: OwnToken | None, *, report_only: bool, denies: bool) -> Verdict:
-    """For a node with access control. ``dns`` is None if it has no DNS port. ``denies``: the default policy is ``deny``."""
+def of_access(node: str, datacenter: str, agent: OwnToken | None, dns: OwnToken | None, *, report_only: bool, denies: bool) -> Verdict:
+    """For a node with access control. ``dns`` is None if it has no DNS port. ``denies``: the default policy is ``deny``.
+    ``agent`` is None at a replica, which has no node to write."""
     texts, steps = [], []
-    if agent.permissions is None or not agent.permissions.allows(Resource.NODE, Level.WRITE, node):
+    if agent is not None and (agent.permissions is None or not agent.permissions.allows(Resource.NODE, Level.WRITE, node)):
         texts.append(f"{agent.lack('agent', 'write this node')}, so the node cannot update its own entries.")
         steps.append(_new_token(f"-node-identity {node}:{datacenter}", "agent"))
     if dns is not None and not _finds_instances(dns.permissions):
         texts.append(f"{dns.lack('DNS', 'read nodes and services')}, so DNS finds no service.")
-        steps.append(_new_token("-templated-policy builtin/dns", "dns"))
+        steps.append(_new_token("-templated-policy builtin/dns", "dns", is_replica=agent is None))
     if report_only:
         text = "Report mode: requests without the right are only logged." + (f" Once it is enforced: {' '.join(texts)}" if texts else "")
         return Verdict(State.WARNING, text, " ".join([*steps, 'When no log has "would be refused" any more, remove report_only.']))
@@ -197,8 +198,9 @@ def _finds_instances(permissions: Permissions | None) -> bool:
     return permissions is not None and all(permissions[each].highest().level >= Level.READ for each in (Resource.NODE, Resource.SERVICE))
 
 
-def _new_token(flags: str, slot: str) -> str:
-    return f"Run rostra acl token create {flags}, then rostra acl set-agent-token {slot} SECRET."
+def _new_token(flags: str, slot: str, *, is_replica: bool = False) -> str:
+    step = f"start the replica with it as acl.tokens.{slot}" if is_replica else f"rostra acl set-agent-token {slot} SECRET"
+    return f"Run rostra acl token create {flags}, then {step}."
 
 
 def of_disk(disk: Mapping[str, Any] | None) -> Verdict:

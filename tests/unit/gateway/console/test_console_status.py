@@ -179,6 +179,8 @@ DNS = token(Rule(Resource.NODE, "", True, Level.READ), Rule(Resource.SERVICE, "w
         (DNS, DNS, False, "critical", "agent token may not write this node"),
         (AGENT, AGENT, False, "critical", "DNS token may not read"),
         (AGENT, OwnToken(True, None), False, "critical", "DNS token does not exist"),
+        (None, DNS, False, "passing", "deny"),
+        (None, AGENT, False, "critical", "start the replica with it as acl.tokens.dns"),
     ],
 )
 def test_access_control(agent, dns, report_only, expected, said):
