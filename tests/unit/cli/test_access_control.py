@@ -273,7 +273,7 @@ def test_names_that_are_in_the_body_of_a_request_are_explained(rostra: Rostra, a
 def test_every_client_command_takes_a_token() -> None:
     assert [
         each.command for each in commands() if each.command in CLIENTS and {"token", "token-file"} - {flag.name for flag in each.flags}
-    ] == ["move diff"], "that one takes a token for each side"
+    ] == ["move diff", "node key"], "the first takes a token for each side, and the second asks no agent"
 
 
 def test_an_expanded_token_shows_its_rules_and_an_old_agent_is_told(rostra: Rostra, agent: FakeAgent) -> None:
