@@ -19,7 +19,7 @@ from tests.support.waiting import eventually
 from ..interop.containers.image import cached
 
 BOOT: Final = ("unshare", "--net", "--mount", "--uts", "--ipc", "--pid", "--fork", "--kill-child", Path(__file__).with_name("boot"))
-PACKAGES: Final = "systemd,systemd-sysv,dbus,python3,curl,bind9-dnsutils,iproute2"
+PACKAGES: Final = "systemd,systemd-sysv,dbus,python3,curl,bind9-dnsutils,iproute2,needrestart,postgresql"
 ENVIRONMENT: Final = {"PATH": "/usr/sbin:/usr/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive"}
 
 
@@ -46,7 +46,7 @@ def debian() -> Path:
     def make(target: Path) -> None:
         subprocess.run(["unshare", "--mount", "debootstrap", "--variant=minbase", f"--include={PACKAGES}", suite, target], check=True)
 
-    return cached(f"systemd-{suite}", make)
+    return cached(f"server-{suite}", make)
 
 
 @contextmanager
