@@ -42,7 +42,9 @@ HALF_OPEN_S: Final = 10.0
 BEGINNING: Final = b"HTTP/1.1 "
 PROBE_S: Final = 0.005
 """Time between the first two bytes of a probe. It doubles with each further one."""
-STOPS: Final = text_answer(503, "The agent is stopping")
+STOPS: Final = text_answer(500, "The agent is stopping, so no catalog answers")
+"""Consul's Go library and Patroni retry after 500, but not after 503: Vault would give up its lock. The last three words tell
+``rostra.client``, also in its released versions, that the request had no effect and can be repeated."""
 STOPS_IN_WRITE: Final = text_answer(500, "The agent is stopping; the write may or may not have been applied")
 NO_QUEUE: Final[deque[Cycle]] = deque(maxlen=0)
 """Shared by all connections without a queued request, because a deque takes most of a KiB."""

@@ -163,7 +163,8 @@ async def test_a_door_that_closes_ends_blocking_queries(world: World) -> None:
     waiting = await block(world, f"/v1/catalog/nodes?index={index}")
     await world.role.stop()
     answer = await waiting.receive()
-    assert (answer.status, answer.text, answer.headers["connection"], world.blocked) == (503, "The agent is stopping", "close", 0)
+    assert (answer.status, answer.headers["connection"], world.blocked) == (500, "close", 0)
+    assert answer.text == "The agent is stopping, so no catalog answers"
     assert await asyncio.wait_for(waiting.closed(), 60)
 
 

@@ -104,5 +104,5 @@ async def test_queries_get_an_answer_when_the_door_closes_before_their_turn(worl
     burst = [sending(world, b"GET /v1/catalog/nodes?index=999 HTTP/1.1\r\nHost: localhost\r\n\r\n") for _ in range(2 * QUERIES_IN_A_TURN)]
     for each in burst:
         assert not each.finish()
-        assert statuses(each) == [503]
+        assert statuses(each) == [500]
         each.connection_lost(None)
