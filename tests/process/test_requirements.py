@@ -22,6 +22,7 @@ from rostra.common.rpc.caller import TOKEN_KEY
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
+from tests.support.wake_ups import unread_wake_ups
 
 from .admission.machines import SOON_S, site_in
 from .harness.program import Program
@@ -108,6 +109,7 @@ def test_a_secure_cluster_runs_on_the_lowest_bounds(wheel: Path, tmp_path: Path)
     python = environment_with(tmp_path / "lowest", f"{wheel}[{','.join(extras)}]", *pins)
     assert lowest.items() <= versions_in(python).items()
     must(python, "-I", "-Werror", "-c", EVERY_MODULE)
+    assert unread_wake_ups(python, tmp_path, takes_all=True) == 0
     run_secure_cluster(python, tmp_path)
 
 

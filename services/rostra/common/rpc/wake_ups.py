@@ -23,11 +23,16 @@ def take_all_wake_ups(loop: asyncio.AbstractEventLoop) -> None:
     add_reader = loop.add_reader
 
     def add_eager_reader(file: Any, callback: Callable[..., object], *args: object) -> None:
-        if isinstance(callback, partial) and str(getattr(callback.func, "__module__", "")).startswith("grpc."):
+        if isinstance(callback, partial) and _is_method_of_grpc(callback.func):
             callback = _until_empty(file, callback)
         add_reader(file, callback, *args)
 
     setattr(loop, "add_reader", add_eager_reader)
+
+
+def _is_method_of_grpc(function: object) -> bool:
+    """Judges by the class of the method's object. Before grpcio 1.66, the method itself is built in, and names no module."""
+    return type(getattr(function, "__self__", None)).__module__.startswith("grpc.")
 
 
 def _until_empty(file: socket.socket, callback: Callable[..., object]) -> Callable[..., None]:
