@@ -425,6 +425,11 @@ def test_a_server_learns_with_the_charts_role_whether_its_pod_returns(api_server
     for item in (objects[f"{kind}/rostra-server"] for kind in ("Role", "RoleBinding", "StatefulSet")):
         assert api.post(path_of(item, namespace), json=item).is_success
     eventually(lambda: leaving() == [3, 10], 30, "the API server applies the binding")
+    objects["Role/rostra-server"]["rules"][0]["resources"].append("statefulsets")
+    objects["StatefulSet/rostra-server"]["spec"]["ordinals"] = {"start": 1}
+    for item in (objects[f"{kind}/rostra-server"] for kind in ("Role", "StatefulSet")):
+        assert api.put(f"{path_of(item, namespace)}/rostra-server", json=item).is_success
+    eventually(lambda: leaving() == [0, 10], 30, "the pods count from 1")
     none = {"metadata": {"name": "rostra-server"}, "spec": {"replicas": 0}}
     assert api.put(f"/apis/apps/v1/namespaces/{namespace}/statefulsets/rostra-server/scale", json=none).is_success
     assert leaving() == []

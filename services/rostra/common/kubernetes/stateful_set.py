@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
@@ -16,20 +17,32 @@ TIMEOUT_S: Final = 5.0
 """A small part of the pod's grace period, in which the server must also leave."""
 
 
+class _Ordinals(Struct, frozen=True):
+    start: int = 0
+
+
 class _Spec(Struct):
     replicas: int = 0
+    ordinals: _Ordinals = _Ordinals()
 
 
 class _Scale(Struct):
+    """A StatefulSet, or its subresource ``scale``, which lacks the ordinals."""
+
     spec: _Spec
 
 
 async def is_scaled_away(kubeconfig: str, stateful_set: str, pod: str) -> bool:
     """Whether the StatefulSet ``NAMESPACE/NAME`` goes on without this pod. False if that is unknown, or if it stops all its pods."""
     namespace, _, name = stateful_set.partition("/")
+    path = f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}"
     try:
-        scale = await Api(kubeconfig).read(f"/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}/scale", _Scale, TIMEOUT_S)
+        api = Api(kubeconfig)
+        scale = await api.read(f"{path}/scale", _Scale, TIMEOUT_S)
     except (Unavailable, OSError) as error:
         log.warning("the replicas of the StatefulSet are unknown, so this server keeps its vote", extra={"reason": error})
         return False
-    return 0 < scale.spec.replicas <= int(pod.rpartition("-")[2])
+    with suppress(Unavailable, OSError):  # the chart counts from 0, so its Role allows only the scale
+        scale = await api.read(path, _Scale, TIMEOUT_S)
+    position = int(pod.rpartition("-")[2]) - scale.spec.ordinals.start
+    return scale.spec.replicas > 0 and position not in range(scale.spec.replicas)
