@@ -36,7 +36,7 @@ NEXT: Final = "99.0.0"
 ADMIN: Final = ". secrets/admin.env; "
 CURL: Final = ADMIN + 'curl -fsS -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" '
 DIG: Final = "dig @127.0.0.1 -p 8600 +short "
-UPGRADE: Final = "dpkg --install next.deb"
+UPGRADE: Final = "dpkg --install next.deb; needrestart -r a -l"
 CLIENT_ROLES: Final = ("rostra@gossip", "rostra@local", "rostra@dns", "rostra@gateway")
 SERVER_ROLES: Final = (*CLIENT_ROLES, "rostra@consensus", "rostra@catalog")
 
@@ -58,7 +58,7 @@ def chart_values(release: Path) -> Any:
 
 
 def package(release: Path) -> Path:
-    (file,) = release.glob(f"rostra_{VERSION}*.deb")
+    (file,) = release.glob(f"rostra_{VERSION}*+debian*.deb")
     return file
 
 
@@ -230,7 +230,9 @@ def an_upgrade_and_a_restart_keep_the_lock_of_a_client(cluster: Cluster) -> None
 def a_client_that_could_not_start_again_is_not_restarted(cluster: Cluster) -> None:
     cluster.client.run("echo 'ports {' > /etc/rostra.d/broken.hcl")
     assert_upgrade_restarts_nothing(cluster.client, "broken.hcl", "rostra")
-    cluster.client.run("rm /etc/rostra.d/broken.hcl")
+    cluster.client.run("rm /etc/rostra.d/broken.hcl; echo '{}' | install -m 0600 /dev/stdin /etc/rostra.d/private.json")
+    assert_upgrade_restarts_nothing(cluster.client, "private.json", "rostra")
+    cluster.client.run("rm /etc/rostra.d/private.json")
 
 
 def a_stopped_client_leaves_and_an_upgrade_does_not_start_it(cluster: Cluster) -> None:

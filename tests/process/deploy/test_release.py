@@ -103,7 +103,8 @@ def test_only_an_upgrade_of_a_known_client_restarts_it(tmp_path: Path, old_versi
         "systemctl": "case $1 in list-units) /bin/ls units ;; show) /bin/cat units/$4 ;; esac",
         "deb-systemd-invoke": 'echo "$@"',
         "systemd-sysusers": "",
-        "rostra": "",
+        "runuser": "",
+        "id": "",
         "cut": '/usr/bin/cut "$@"',
     }
     for name, script in programs.items():
