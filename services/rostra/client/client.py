@@ -85,21 +85,25 @@ class Client:
         self.sessions = Sessions(self._http)
 
     @checked
-    def lock(self, key: str, *, value: bytes | str = b"", ttl: float = 15.0, lock_delay: float = 15.0, wait: float | None = None) -> Lock:
+    def lock(
+        self, key: str, *, value: bytes | str = b"", ttl: float = 15.0, lock_delay: float | None = None, wait: float | None = None
+    ) -> Lock:
         """A lock that only one program at a time holds::
 
             async with client.lock("jobs/report") as lock:
                 ...
 
         If the holder dies, the lock is free after one to two times the ``ttl`` (at least 10 s) and the ``lock_delay``. Raises ``LockTaken``
-        if it is not free within ``wait``; a free lock is taken even with ``wait=0``."""
+        if it is not free within ``wait``; a free lock is taken even with ``wait=0``.
+
+        By default, the ``lock_delay`` is the ``ttl``, but 15 to 60 s. A shorter one allows two holders if the agent leaves the cluster."""
         from rostra.client.locks import Lock
 
         return Lock(self._http, key, cast(bytes, value), ttl, lock_delay, wait)
 
     @checked
     def election(
-        self, key: str, *, value: bytes | str = b"", ttl: float = 15.0, lock_delay: float = 15.0, wait: float | None = None
+        self, key: str, *, value: bytes | str = b"", ttl: float = 15.0, lock_delay: float | None = None, wait: float | None = None
     ) -> Election:
         """As ``lock``: the program leads within ``async with``. Its ``value`` tells the others who it is."""
         from rostra.client.locks import Election

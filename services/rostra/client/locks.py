@@ -3,6 +3,9 @@
 While a lock is held, one task renews its session and another watches its key. The lock counts as lost one ``ttl`` after the last successful
 renewal was sent; the cluster gives it to others only later. https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions
 
+The session depends on no check, so it outlasts a failed agent. It still ends at once if the agent leaves the cluster, and then the holder
+cannot be told. The lock delay covers this case: the holder gives up before it is over.
+
 A caller that gives up first waits for the answer to a write that is on its way. Otherwise the release could overtake the acquire, and the
 end of the session would begin a lock delay.
 """
@@ -10,6 +13,7 @@ end of the session would begin a lock delay.
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 import os
 import random
@@ -21,11 +25,16 @@ from typing import Any, Final, Self
 
 from rostra.client.errors import ClientError, LockLost, LockTaken, NotFound, NotReachable, Refused
 from rostra.client.http import Http, path_of, path_of_key
-from rostra.client.sessions import Sessions
+from rostra.client.sessions import Sessions, create_session
 from rostra.client.values import Entry, duration
+
+log = logging.getLogger("rostra.client")
 
 FLAGS: Final = 0x2DDCCBC058A50C18
 """They mark the key, so that no other one is taken for a lock."""
+USUAL_DELAY_S: Final = 15.0
+MAX_DELAY_S: Final = 60.0
+"""The longest lock delay that rostra and Consul apply."""
 RETRY_S: Final = 1.0
 ANSWER_S: Final = 10.0
 """For one request while a lock is taken, held or given back. Above the 7 s that an agent waits for a leader, so that the outcome of a write
@@ -33,16 +42,16 @@ is known."""
 LOST_S: Final = 0.5
 """For the end of a session whose lock is lost: its holder must hear of it soon."""
 SHARE: Final = 3
-"""A read or a renewal waits for this part of the ``ttl``. A caller that waits for the lock renews its session as often."""
+"""A read or a renewal waits for this part of the lease. A caller that waits for the lock renews its session as often."""
 RENEWALS: Final = 12
-"""The holder renews its session this often in a ``ttl``. An outage can begin just before a renewal and end just after a try, so the longest
-one that the lock survives is two of these intervals shorter than the ``ttl``."""
+"""The holder renews its session this often in a lease. An outage can begin just before a renewal and end just after a try, so the longest
+one that the lock survives is two of these intervals shorter than the lease."""
 
 
 class Lock:
     """Held within ``async with``. If it is lost there, the block is cancelled, and ``LockLost`` raised."""
 
-    def __init__(self, http: Http, key: str, value: bytes, ttl: float, lock_delay: float, wait: float | None) -> None:
+    def __init__(self, http: Http, key: str, value: bytes, ttl: float, lock_delay: float | None, wait: float | None) -> None:
         self.key = key
         self.fence = 0
         """Grows with each holder. A store that refuses lower numbers than it has seen is safe from a holder that does not know yet that it
@@ -51,7 +60,10 @@ class Lock:
         self._sessions = Sessions(http)
         self._value = value
         self._ttl = ttl
-        self._lock_delay = lock_delay
+        needed_delay = min(ttl, MAX_DELAY_S)
+        self._lock_delay = max(needed_delay, USUAL_DELAY_S) if lock_delay is None else lock_delay
+        self._lease = needed_delay if self._lock_delay >= needed_delay else ttl
+        """How long the holder trusts a renewal. A caller that chose a shorter lock delay relies on the ``ttl`` alone."""
         self._wait = wait
         self._process = 0
         self._session = ""
@@ -105,7 +117,7 @@ class Lock:
     @property
     def _is_overdue(self) -> bool:
         """Whether the session may have ended. The tasks do not notice that while the event loop is blocked."""
-        return self._clock() >= self._renewed_at + self._ttl
+        return self._clock() >= self._renewed_at + self._lease
 
     @property
     def _is_ours(self) -> bool:
@@ -137,8 +149,8 @@ class Lock:
         """Waits for a change of the key, until ``end`` at most, and takes the lock if it is free. Returns whether the session holds it."""
         if not self._session:
             await self._take_step(self._create_session())
-        await self._renew_if_older(self._ttl / SHARE)
-        await self._read(min(self._ttl / SHARE, max(end - self._clock(), 0.001)))
+        await self._renew_if_older(self._lease / SHARE)
+        await self._read(min(self._lease / SHARE, max(end - self._clock(), 0.001)))
         if self._entry is None or not self._entry.session:
             await self._take_step(self._claim())
         if self._entry is None or not self._entry.session:  # its last holder died, and Consul does not tell how long the lock is delayed
@@ -146,7 +158,7 @@ class Lock:
             await asyncio.sleep(min(random.uniform(RETRY_S / 2, RETRY_S), end - self._clock()))
         elif self._is_ours:
             self.fence = self._entry.index
-            await self._renew_if_older(self._ttl / RENEWALS)  # the holder begins with a whole ttl, however long it has waited
+            await self._renew_if_older(self._lease / RENEWALS)  # the holder begins with a whole lease, however long it has waited
         return self._is_ours
 
     async def _take_step(self, step: Coroutine[Any, Any, None]) -> None:
@@ -156,7 +168,8 @@ class Lock:
 
     async def _create_session(self) -> None:
         self._renewed_at = self._clock()
-        self._session = await self._sessions.create(f"lock {self.key}", ttl=self._ttl, lock_delay=self._lock_delay)
+        body = {"Name": f"lock {self.key}", "TTL": duration(self._ttl), "LockDelay": duration(self._lock_delay), "Checks": []}
+        self._session = await create_session(self._http, body)
 
     async def _claim(self) -> None:
         """Tries to take a lock that is free, and reads who has it."""
@@ -172,29 +185,38 @@ class Lock:
             async with asyncio.timeout_at(self._renewed_at + self._ttl) as deadline, asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._keep_session(deadline), name=f"lock {self.key}: session")
                 tasks.create_task(self._watch(), name=f"lock {self.key}: key")
-        self._was_lost = True
         self._is_over.set()
         block.cancel()
+        self._note_loss()
+
+    def _note_loss(self) -> None:
+        self._was_lost = True
+        reason = f"its session was not renewed for {self._lease:g} s" if self._is_overdue else "its session or its key was removed"
+        log.warning("the lock %r was lost: %s", self.key, reason)
 
     async def _keep_session(self, deadline: asyncio.Timeout) -> None:
         """Moves the deadline on with each renewal. Raises ``NotFound`` when the session has ended."""
         asked = self._renewed_at
         while True:
-            await asyncio.sleep(asked + self._ttl / RENEWALS - self._clock())
+            await asyncio.sleep(asked + self._lease / RENEWALS - self._clock())
+            is_first_try = asked <= self._renewed_at
             asked = self._clock()
+            if is_first_try:  # after a blocked event loop, this try may still find the session alive
+                end = max(self._renewed_at + self._lease, asked + ANSWER_S)
+                deadline.reschedule(min(end, self._renewed_at + self._ttl))
             try:
                 await self._renew_if_older(0.0)
             except NotFound:
                 raise
             except ClientError:
-                pass  # to be tried again until the deadline
+                continue  # to be tried again until the deadline
             deadline.reschedule(self._renewed_at + self._ttl)
 
     async def _watch(self) -> None:
         """Raises ``LockLost`` when the session no longer holds the key."""
         while self._is_ours:
             try:
-                await self._read(self._ttl / SHARE)
+                await self._read(self._lease / SHARE)
             except ClientError:
                 await self._pause()
         raise LockLost
@@ -203,7 +225,7 @@ class Lock:
         """Raises ``NotFound`` if the session has ended. The request is sent like a blocking query: once, and not behind other requests."""
         asked = self._clock()
         if asked - self._renewed_at >= age:
-            await self._http.ask("PUT", path_of("session", "renew", self._session), is_blocking=True, timeout=self._ttl / SHARE)
+            await self._http.ask("PUT", path_of("session", "renew", self._session), is_blocking=True, timeout=self._lease / SHARE)
             self._renewed_at = asked
 
     async def _read(self, wait: float = 0.0) -> None:
@@ -225,12 +247,13 @@ class Lock:
         await asyncio.sleep(random.uniform(RETRY_S / 4, RETRY_S / 2))
 
     async def _leave(self) -> None:
-        """Gives the lock back after the block. If that has blocked the event loop for the ``ttl``, the key shows whether it was lost."""
+        """Gives the lock back after the block. If that has blocked the event loop for the lease, the key shows whether it was lost."""
         if self._is_overdue and not self._was_lost:
             self._entry = None
             with suppress(ClientError):
                 await self._read()
-            self._was_lost = not self._is_ours
+            if not self._is_ours:
+                self._note_loss()
         await self._give_back()
 
     async def _give_back(self) -> None:

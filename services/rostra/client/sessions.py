@@ -3,10 +3,17 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 
 from rostra.client.arguments import checked
 from rostra.client.http import Http, path_of
 from rostra.client.values import duration
+
+
+async def create_session(http: Http, body: Mapping[str, object], timeout: float | None = None) -> str:
+    """Returns the ID of a new session with these fields."""
+    answer = await http.ask("PUT", path_of("session", "create"), body=json.dumps(body).encode(), timeout=timeout)
+    return answer.parsed(lambda session: str(session["ID"]))
 
 
 class Sessions:
@@ -20,8 +27,7 @@ class Sessions:
         """The ID of a new session of the agent's node. It ends with the node, or between one and two times the ``ttl`` (10 s to 24 h) after
         it was last renewed. Its locks are free the ``lock_delay`` later."""
         body = {"Name": name, "TTL": duration(ttl), "LockDelay": duration(lock_delay)}
-        answer = await self._http.ask("PUT", path_of("session", "create"), body=json.dumps(body).encode(), timeout=timeout)
-        return answer.parsed(lambda session: str(session["ID"]))
+        return await create_session(self._http, body, timeout)
 
     @checked
     async def renew(self, session_id: str, *, timeout: float | None = None) -> None:

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 from urllib.parse import parse_qsl
 
+from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS
 from rostra.client.connection import Answer
 from rostra.common.durations import parse_duration
 from tests.support import virtual_time
@@ -64,6 +65,7 @@ class Session:
     ttl: float
     lock_delay: float
     deletes: bool
+    needs_live_node: bool = True
     timer: asyncio.TimerHandle | None = None
 
 
@@ -101,7 +103,7 @@ class VirtualAgent:
         if session := self.sessions.pop(name, None):
             for key in [key for key, record in self.keys.items() if record["Session"] == name]:
                 if key != f"{key.rpartition('/')[0]}/{name}":  # nobody else asks for the key of a contender
-                    self.delayed_until[key] = now() + session.lock_delay
+                    self.delayed_until[key] = now() + min(session.lock_delay, MAX_LOCK_DELAY_NS / 1e9)
                 self._write(key, b"", self.keys[key]["Flags"], "")
                 if session.deletes:
                     self._remove(key)
@@ -132,7 +134,7 @@ class VirtualAgent:
             case ["session", "create"]:
                 asked, name = json.loads(body), f"session{random.getrandbits(32)}"
                 times = parse_duration(asked["TTL"]), parse_duration(asked.get("LockDelay", "15s"))
-                self.sessions[name] = Session(*times, deletes=asked.get("Behavior") == "delete")
+                self.sessions[name] = Session(*times, deletes=asked.get("Behavior") == "delete", needs_live_node=asked.get("Checks") != [])
                 self._renew(name)
                 return 200, {"ID": name}
             case ["session", "renew", name]:
