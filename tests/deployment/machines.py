@@ -68,10 +68,14 @@ def booted(folder: Path, shared: Path) -> Iterator[Machine]:
             process.kill()
 
 
-def link(first: Machine, second: Machine) -> None:
-    """Gives the machines the addresses 10.0.0.1 and 10.0.0.2."""
-    subprocess.run(f"ip link add eth0 netns {first.pid} type veth peer name eth0 netns {second.pid}".split(), check=True)
-    for number, machine in enumerate((first, second), start=1):
+def link(*machines: Machine) -> None:
+    """Connects the machines by a bridge in the first one. They get the addresses 10.0.0.1, 10.0.0.2 and so on."""
+    first, *others = machines
+    first.run("ip link add eth0 type bridge")
+    for number, other in enumerate(others):
+        subprocess.run(f"ip link add port{number} netns {first.pid} type veth peer name eth0 netns {other.pid}".split(), check=True)
+        first.run(f"ip link set port{number} master eth0 up")
+    for number, machine in enumerate(machines, start=1):
         machine.run(f"ip address add 10.0.0.{number}/24 dev eth0; ip link set eth0 up")
 
 

@@ -6,60 +6,31 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import shutil
 import subprocess
-import sys
 import tarfile
-from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import pytest
-import yaml
 
 from rostra.version import VERSION
 from tests.support.waiting import Stopwatch, eventually
 
 from ..interop.stack.isolation import ROOT, in_namespaces, own_folder
-from .kubernetes import BINARIES
 from .machines import Machine, booted, debian, link
+from .packages import ADMIN, CURL, package, wait_until_serving
 
 pytestmark = pytest.mark.timeout(3600)
 
-IMAGE: Final = "registry.example:5000/rostra"
-HELM: Final = BINARIES / "helm"
 NEXT: Final = "99.0.0"
-ADMIN: Final = ". secrets/admin.env; "
-CURL: Final = ADMIN + 'curl -fsS -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" '
 DIG: Final = "dig @127.0.0.1 -p 8600 +short "
 UPGRADE: Final = "dpkg --install next.deb; needrestart -r a -l"
 CLIENT_ROLES: Final = ("rostra@gossip", "rostra@local", "rostra@dns", "rostra@gateway")
 SERVER_ROLES: Final = (*CLIENT_ROLES, "rostra@consensus", "rostra@catalog")
-
-
-@pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    with pytest.MonkeyPatch.context() as patch:
-        if "ROSTRA_RELEASE" not in os.environ:
-            folder = tmp_path_factory.mktemp("release")
-            patch.setenv("PATH", f"{Path(sys.executable).parent}:{HELM.parent}", prepend=":")
-            subprocess.run([ROOT / "deploy/release", folder, "-image", IMAGE], check=True)
-            assert chart_values(folder)["image"]["repository"] == IMAGE
-            patch.setenv("ROSTRA_RELEASE", str(folder))  # for the pytest in the namespaces
-        yield Path(os.environ["ROSTRA_RELEASE"]).resolve()
-
-
-def chart_values(release: Path) -> Any:
-    return yaml.safe_load(subprocess.check_output([HELM, "show", "values", release / f"rostra-{VERSION}.tgz"]))
-
-
-def package(release: Path) -> Path:
-    (file,) = release.glob(f"rostra_{VERSION}*+debian*.deb")
-    return file
 
 
 def test_a_release_has_every_file_with_its_checksum(release: Path) -> None:
@@ -109,10 +80,6 @@ class Cluster:
         print(f"{units[0]} restarted in {(started - stopped) / 1e6:.1f} s")
         assert self.holder() == self.session
         assert self.server.run(DIG + "web.service.consul") == "10.0.0.2"
-
-
-def wait_until_serving(machine: Machine, *units: str) -> None:
-    eventually(lambda: all(machine.show("StatusText", unit).startswith("Serving") for unit in units), 90)
 
 
 def assert_upgrade_restarts_nothing(machine: Machine, reason: str, *units: str) -> None:

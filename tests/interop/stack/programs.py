@@ -177,14 +177,14 @@ class Vault(Daemon):
         self._token = token
         self.key = self.root = ""
 
-    def start(self, agent: str = AGENT) -> None:
+    def start(self, agent: str = AGENT, *, session_ttl_s: int = 10) -> None:
         """Returns when it answers. It is sealed then."""
         storage, registration = recipe("vault", agent, self._token).settings.splitlines()
         config = f"""
             disable_mlock = true
             api_addr      = "http://{self.host}:8200"
             listener "tcp" {{ address = "{self.host}:8200", tls_disable = true }}
-            {storage.removesuffix("}")}, session_ttl = "10s", lock_wait_time = "3s" }}
+            {storage.removesuffix("}")}, session_ttl = "{session_ttl_s}s", lock_wait_time = "3s" }}
             {registration}
         """
         self._launch("server", "-config", self._write("vault.hcl", config))
