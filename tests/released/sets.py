@@ -1,0 +1,25 @@
+"""The tests of public interfaces, as paths below the ``tests`` of a release. A release may lack some of them."""
+
+STEADY = {
+    "HTTP": ("process/test_http.py", "process/cluster/test_keys.py", "process/local/test_at_once.py"),
+    "DNS": ("process/dns/test_names.py",),
+    "gRPC": ("process/test_grpc.py",),
+    "commands": ("process/test_cli.py", "process/test_explain.py", "unit/cli/test_keys.py", "unit/cli/test_watch.py"),
+    "Python client": ("process/client/test_agents.py", "process/client/test_sync.py"),
+    "container labels": ("unit/local/sources/test_container_instances.py",),
+}
+"""What CI runs. These need only Python, and do not depend on the load."""
+
+FURTHER = (
+    "process/client",
+    "process/dns",
+    "process/keys/test_history.py",
+    "process/keys/test_undo.py",
+    "process/local",
+    "process/testing",
+    "unit/cli",
+    "unit/client",
+    "unit/gateway/api",
+    "unit/local/sources",
+)
+"""What ``--all`` adds. Some also use private names, so a failure needs a reader."""
