@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [static, site, short, newest]
+        stage: [static, site, short, released, newest]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -25,7 +25,7 @@ extraConfig: {}
 servers:
   replicas: 3  # each needs a machine of its own
   # A stopping server reads the replicas from Kubernetes, and leaves Raft if its pod will not return. The chart makes a Role for that.
-  leaveOnScaleDown: true
+  leaveOnScaleDown: null  # true or false. null: true in a new installation, and unchanged in an upgrade
   secret: rostra-servers
   certificateNames: []  # with security: init, DNS names in their certificates beside those of the Services
   roles: false  # six containers in each pod, one for each role

@@ -5,7 +5,7 @@ STEADY = {
     "DNS": ("process/dns/test_names.py",),
     "gRPC": ("process/test_grpc.py",),
     "commands": ("process/test_cli.py", "process/test_explain.py", "unit/cli/test_keys.py", "unit/cli/test_watch.py"),
-    "Python client": ("process/client/test_agents.py", "process/client/test_sync.py"),
+    "Python client": ("process/client/test_agents.py", "process/client/test_sync.py", "unit/client/test_moments.py"),
     "container labels": ("unit/local/sources/test_container_instances.py",),
 }
 """What CI runs. These need only Python, and do not depend on the load."""

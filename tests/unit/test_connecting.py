@@ -72,7 +72,7 @@ class Site:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self.proxied.append(head := (await reader.readuntil(b"\r\n\r\n")).decode())
             writer.write(answer)
-            if answer.startswith(TUNNEL):
+            if answer == TUNNEL:
                 far_reader, far = await asyncio.open_connection(OPEN, port_of(head.split()[1]))
                 await asyncio.gather(copy(reader, far), copy(far_reader, writer))
             writer.close()
@@ -242,8 +242,8 @@ FAILURES = {
 @pytest.mark.parametrize("text", FAILURES)
 async def test_a_failure_names_the_request_and_the_proxy(site: Site, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setenv("HTTPS_PROXY", await site.proxy(FAILURES[text]))
-    url = await site.listen()
-    with pytest.raises(Unavailable, match=f"^{url}/ cannot be read: the proxy {NAME} {text}$"):
+    url = f"https://{NAME}:{free_port(OPEN)}"
+    with pytest.raises(Unavailable, match=f"^{url}/ cannot be read: the proxy {NAME} {text}; without the proxy: "):
         await login(site, url)
 
 
@@ -252,7 +252,7 @@ async def test_a_failure_names_the_request_and_the_proxy(site: Site, monkeypatch
     [
         ("http", CLOSED, 30.0, f"the proxy {NAME} cannot be reached"),
         ("http", SILENT, 0.1, f"within 0.1 s through the proxy {NAME}"),
-        ("socks5", OPEN, 30.0, "the proxy in HTTPS_PROXY must be a URL"),
+        ("socks5", CLOSED, 30.0, "the proxy in HTTPS_PROXY must be a URL"),
     ],
 )
 async def test_an_unusable_proxy_is_named_without_its_password(
@@ -264,3 +264,12 @@ async def test_an_unusable_proxy_is_named_without_its_password(
     with pytest.raises(Unavailable, match=text) as caught:
         await login(site, await site.listen())
     assert "s3cret" not in str(caught.value)
+
+
+@pytest.mark.parametrize(("scheme", "proxy"), [("https", "http"), ("http", "http"), ("https", "socks5")])
+async def test_a_provider_that_the_proxy_cannot_serve_is_asked_directly(site, monkeypatch, caplog, scheme, proxy):
+    monkeypatch.setenv(f"{scheme}_proxy", await site.proxy(ANSWER.replace(b"200 OK", b"502 Bad Gateway"), proxy))
+    page = await fetch.fetch(check_url(await site.listen(scheme)), site.certificate.read_text(), admit=lambda _: None)
+    assert page.json() == {}
+    assert ["Proxy" in each for each in site.requests] == [False]
+    assert "connecting directly" in caplog.text

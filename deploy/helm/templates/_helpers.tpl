@@ -20,7 +20,13 @@ app.kubernetes.io/component: {{ . }}
 
 {{/* Not empty if a stopping server asks Kubernetes for the replicas. On etcd, it always leaves. */}}
 {{- define "rostra.readsReplicas" -}}
-{{- if and (dig "leaveOnScaleDown" true .Values.servers) (not .Values.servers.etcd.endpoints) }}true{{ end }}
+{{- $wanted := .Values.servers.leaveOnScaleDown }}
+{{- if kindIs "invalid" $wanted }}
+{{- /* An upgrade keeps what the servers have: its user may lack the right to create Roles, or to read them. */}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace "rostra-server" | toJson }}
+{{- $wanted = or .Release.IsInstall (contains "ROSTRA_KUBERNETES_STATEFUL_SET" $running) }}
+{{- end }}
+{{- if and $wanted (not .Values.servers.etcd.endpoints) }}true{{ end }}
 {{- end }}
 
 {{/* The containers of a server, with spaces between them. */}}

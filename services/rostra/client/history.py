@@ -73,7 +73,7 @@ def _past(key: str, recurse: bool, moment: Moment) -> Dialogue[tuple[dict[str, A
         return (yield from versions(key, recurse, _at(moment)))
     if recurse:
         return (yield from versions(key, recurse, _at(max(each["Index"] for each in named))))
-    (version,) = named
+    version = max(named, key=lambda each: each["Index"])  # concurrent writes can have the same time
     found, headers = yield from versions(key, recurse, {"version": str(version["Index"])})
     same = [each for each in found["Versions"] if each["Time"] == version["Time"]]
     if not same:
@@ -94,9 +94,6 @@ def _named(key: str, recurse: bool, moment: Moment) -> Dialogue[list[dict[str, A
         return [] if is_in_log else named
     time = moment.astimezone(UTC)
     named = [each for each in known["Versions"] if each["Time"] and datetime.fromisoformat(each["Time"]) == time]
-    if len({each["Key"] for each in named}) < len(named):
-        indexes = sorted(each["Index"] for each in named)
-        raise Conflict(f"several versions of a key have this time: give the index of one, from {indexes[0]} to {indexes[-1]}", 409)
     if recurse and any(each["Restored"] for each in named):
         raise Conflict(f'the history of "{key}" is complete only from index {known["CompleteFrom"]} on', 409)
     return named
@@ -157,8 +154,6 @@ def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[B
     history, headers = yield from _past(key, recurse, to)
     past = _entries(history)
     differences = tuple(each for each in _differences(present, past) if NOT_UTF8 not in each.key)
-    if not differences and isinstance(to, datetime) and _is_future(to, history):
-        raise Conflict(f"{to.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ} is in the future: check the date and the time zone", 409)
     steps = list(batches(map(_write, differences), OPERATIONS_MAX))
     risks = [f"the rollback is not atomic: it takes {len(steps)} transactions"] if len(steps) > 1 else []
     if headers.get(FILTERED) == "true":
@@ -169,10 +164,11 @@ def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[B
     return Rollback(differences, None if is_final else int(headers["x-consul-index"])), steps, risks
 
 
-def _is_future(time: datetime, history: Mapping[str, Any]) -> bool:
-    """The times of the versions count too, because the leader's clock may be ahead."""
-    passed = [datetime.now(UTC), *(datetime.fromisoformat(each["Time"]) for each in history["Versions"] if each["Time"])]
-    return time.astimezone(UTC) > max(passed) + CLOCK_SKEW
+def future_warning(moment: Moment) -> str:
+    """The warning for a rollback that found nothing to do because its time is in the future. Empty for any other moment."""
+    if isinstance(moment, int) or moment.astimezone(UTC) <= datetime.now(UTC) + CLOCK_SKEW:
+        return ""
+    return f"{moment.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ} is in the future: check the date and the time zone"
 
 
 def _write(change: Difference) -> Write:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import AsyncIterator, Mapping
 from typing import Final, TypeAlias, cast
 
@@ -15,6 +16,8 @@ from rostra.client.history import Dialogue, Result
 from rostra.client.http import Http, path_of_key
 from rostra.client.values import Anything, Difference, Entry, History, KeyChange, KnownSettings, Rollback, Version
 from rostra.client.watching import Watcher, difference
+
+log = logging.getLogger("rostra.client")
 
 ANYTHING: Final = Anything.ANYTHING
 
@@ -91,6 +94,8 @@ class Keys:
         """Gives the keys the values and flags of that moment, and deletes newer ones. Raises ``Conflict`` at a key that is locked or
         changes meanwhile. ``partial`` allows several transactions, and leaving out keys that cannot be read or named."""
         rollback, steps, risks = await self._run(history.plan(key, recurse, to), timeout)
+        if not steps and (warning := history.future_warning(to)):
+            log.warning("nothing was rolled back: %s", warning)
         if risks and not partial:
             raise Conflict(f"{'; '.join(risks)}. Nothing was changed; partial=True allows it", 409)
         for number in range(len(steps)):

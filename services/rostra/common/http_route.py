@@ -30,12 +30,16 @@ class ProxyError(Unavailable):
 
 
 class HttpRoute:
-    """``proxy`` is a URL; empty: the variables of the environment decide. Raises ``Unavailable`` if the proxy's URL is invalid."""
+    """``proxy`` is a URL; empty: the variables of the environment decide, unless ``is_direct``. Raises ``ProxyError`` if the proxy's URL
+    is invalid."""
 
-    def __init__(self, server: SplitResult, proxy: str = "") -> None:
+    def __init__(self, server: SplitResult, proxy: str = "", *, is_direct: bool = False) -> None:
         what = "the proxy" if proxy else f"the proxy in {server.scheme.upper()}_PROXY"
         proxy = proxy or proxy_for(server, os.environ)
-        self._proxy = http_url(proxy, what) if proxy else None
+        try:
+            self._proxy = http_url(proxy, what) if proxy and not is_direct else None
+        except Unavailable as error:
+            raise ProxyError(str(error)) from None
         self.server = server
 
     @property

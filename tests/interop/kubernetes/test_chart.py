@@ -354,8 +354,13 @@ def test_an_upgrade_from_an_older_chart_keeps_its_values_and_takes_new_ones(api_
     for words in (("install", "rostra", str(old), "--create-namespace"), ("upgrade", "rostra", str(CHART), "--reuse-values", labels)):
         done = helm(*words, *at)
         assert done.returncode == 0, done.stderr
-    assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == rendered("-n", namespace, labels)
-    done = helm("upgrade", "rostra", str(CHART), "--reuse-values", REPLICAS, *at)
+    had_role = "Role/rostra-server" in objects_in(helm("get", "manifest", "rostra", "--revision=1", *at).stdout)
+    as_before = rendered("-n", namespace, labels, f"--set=servers.leaveOnScaleDown={json.dumps(had_role)}")
+    assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == as_before
+    done = helm("upgrade", "rostra", str(CHART), "--reset-values", labels, *at)
+    assert done.returncode == 0, done.stderr
+    assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == as_before
+    done = helm("upgrade", "rostra", str(CHART), "--reuse-values", REPLICAS, "--set=servers.leaveOnScaleDown=true", *at)
     assert "get service rostra-dns-replica " in done.stdout, done.stderr
     assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == rendered("-n", namespace, labels, REPLICAS)
 

@@ -148,6 +148,14 @@ def test_the_index_and_the_time_of_a_row_mean_that_row_in_every_zone(zone: Calla
         assert "add its offset" in kv("rollback", "-yes", "-to", unclear, "c/a").err
 
 
+def test_a_rollback_to_the_future_only_warns(kv, keys, caplog):
+    keys.put("c/a", "new")
+    outcome = kv("rollback", "-yes", "-to=2999-01-01T00:00Z", "c/a")
+    assert (outcome.code, "is in the future" in outcome.err) == (0, True)
+    assert keys.rollback("c/a", datetime.fromisoformat("2999-01-01T00:00Z")).differences == ()
+    assert "is in the future" in caplog.text
+
+
 def test_a_rollback_to_a_time_without_its_fraction_warns(kv: Kv, keys: sync.Keys) -> None:
     enabled_s = int(time.time())
     eventually(lambda: time.time() > enabled_s + 1.1, 10, "the history has the beginning of this second")
@@ -251,7 +259,6 @@ def test_a_dropped_version_never_looks_like_a_missing_key(closed: Deployment, kv
         (["get", "-at=5", "-keys", "c/"], "-at cannot be used with -keys"),
         (["get", f"-at={2**40}", "c/a"], "400"),
         (["rollback", "-yes", "-recurse", "c/"], '-to "" is no index and no time'),
-        (["rollback", "-yes", "-to=2999-01-01T00:00Z", "c/a"], "is in the future"),
         (["get", "-at=0001-01-01T00:00+10:00", "c/a"], "is no index and no time"),
         (["rollback", "-yes", "-to=5"], "Missing KEY"),
         (["diff", "-to=14:02", "c/a"], "needs a beginning"),

@@ -182,6 +182,12 @@ def test_a_watch_sees_what_its_token_may_read_without_an_http_port(tmp_path: Pat
         node.running["core"].wait_for_line("cannot read.*nodes.*403 ACL not found")
         assert not (tmp_path / "unknown").exists()
         assert not (tmp_path / "anonymous").exists()
+        for name in ("open", "secret"):
+            node.api.put("/v1/catalog/register", {"Node": "far", "Address": "127.0.0.9", "Service": {"Service": name}}).raise_for_status()
+        rules = 'node_prefix "" { policy = "read" } service "open" { policy = "read" }'
+        node.api.put("/v1/acl/policy", {"Name": "part", "Rules": rules}).raise_for_status()
+        node.api.put("/v1/acl/token/00000000-0000-0000-0000-000000000002", {"Policies": [{"Name": "part"}]}).raise_for_status()
+        assert handlers.got("anonymous", 1) == [{"open": []}]
         assert "s3cret" not in node.output
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
+from rostra.cli.commands import status as command
 from rostra.views.callers import UNREACHABLE
 
 from .conftest import FakeAgent, Rostra
@@ -64,3 +66,17 @@ def test_an_agent_without_verdicts_is_not_well(
     assert (outcome.code, verdict["subject"], verdict["state"]) == (2, subject, state)
     assert said in verdict["text"] + verdict["advice"]
     assert "Nothing else could be asked." in rostra("status").out
+
+
+@pytest.mark.parametrize(("saved_after_s", "code", "waited_s"), [(10, 0, 10), (60, 2, 15)])
+def test_a_backup_that_is_due_is_waited_for(rostra, agent, monkeypatch, saved_after_s, code, waited_s):
+    def pause(seconds):
+        pauses.append(seconds)
+        if sum(pauses) >= saved_after_s:
+            agent.answers[PATH] = status("passing")
+
+    pauses = []
+    monkeypatch.setattr(command, "time", SimpleNamespace(sleep=pause))
+    agent.answers[PATH] = due = status("warning")
+    due["verdicts"][0]["text"] = "No backup with the present members and secrets is known yet on s0."
+    assert (rostra("status").code, sum(pauses)) == (code, waited_s)

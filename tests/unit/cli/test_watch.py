@@ -40,7 +40,7 @@ class Scripted:
                 body = json.dumps(document).encode()
                 self.send_response(status)
                 self.send_header("X-Consul-Index", str(index))
-                if document == HIDDEN:
+                if document in (HIDDEN, {}):
                     self.send_header("X-Rostra-Needs-Token", "true")
                 self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
@@ -83,11 +83,16 @@ def test_the_handler_runs_for_each_answer_that_is_another(follow) -> None:
     assert asked == [None, "7", "7", "9", "12"]
 
 
-def test_an_answer_that_lacks_something_for_the_want_of_a_token_is_an_error_with_advice(follow) -> None:
-    asked, seen, errors = follow([(200, 7, {"a": []}), (200, 8, HIDDEN), END])
+def test_an_answer_that_is_empty_for_the_want_of_a_token_is_an_error_with_advice(follow) -> None:
+    asked, seen, errors = follow([(200, 7, {"a": []}), (200, 8, {}), END])
     assert (asked, seen) == ([None, "7", None], ['7 {"a":[]}', '99 {"end":[]}'])
     assert "the watch has no token" in errors
     assert "CONSUL_HTTP_TOKEN" in errors
+
+
+def test_the_handler_gets_the_part_that_the_anonymous_token_may_read(follow) -> None:
+    _, seen, _ = follow([(200, 8, HIDDEN), END])
+    assert seen[0] == '8 {"what the anonymous token may read":[]}'
 
 
 def event(name: str) -> dict[str, str]:

@@ -23,10 +23,10 @@ def query_for(moment: int | str, times: Mapping[int, str], *, recurse: bool = Fa
     return dialogue.send(SimpleNamespace(status=200, headers={"x-consul-index": "20"}, body=body))[2]
 
 
-@pytest.mark.parametrize("recurse", [False, True])
-def test_the_time_of_two_versions_is_refused(recurse: bool) -> None:
-    with pytest.raises(Conflict, match="from 7 to 8"):
-        query_for(EARLY, {9: LATE, 8: EARLY, 7: EARLY}, recurse=recurse)
+def test_the_time_of_two_versions_means_the_last_one() -> None:
+    times = {9: LATE, 8: EARLY, 7: EARLY}
+    assert query_for(EARLY, times) == {"version": "8"}
+    assert query_for(EARLY, times, recurse=True)["at"] == "8"
 
 
 def test_a_time_means_its_version_after_the_clock_was_set_back() -> None:

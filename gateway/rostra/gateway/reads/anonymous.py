@@ -1,4 +1,4 @@
-"""Finds out whether an answer is incomplete because its request has no token. Watches give no such answer to their handlers."""
+"""Finds out whether an answer is incomplete because its request has no token. Watches hold back such an answer if it is empty."""
 
 from __future__ import annotations
 

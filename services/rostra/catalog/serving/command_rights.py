@@ -196,6 +196,8 @@ class _Rights:
         old = self._store.checks.get((fold(node), fold(check.check_id or check.name)))
         if old is not None and self._caller.permissions.allows(Resource.NODE, WRITE, self._known_name(node)) and _is_result(check, old):
             self._require_on_node(Resource.NODE, node)
+            if check.status.severity < old.status.severity:
+                self._obey_deny(node, old.service_id)
             return
         for service_id in dict.fromkeys((fold(check.service_id), fold(check.service_id if old is None else old.service_id))):
             key = (fold(node), service_id)
@@ -206,6 +208,14 @@ class _Rights:
                 self._require_on_node(Resource.NODE, node)
         if has_foreign_id(check):
             self._require_on_node(Resource.NODE, node)
+
+    def _obey_deny(self, node: str, service_id: str) -> None:
+        """Refuses the command if a rule denies the service. The default policy does not count."""
+        service = self._store.services.get((fold(node), fold(service_id)))
+        if service is not None:
+            decision = self._caller.permissions[Resource.SERVICE].decide(service.name)
+            if decision.rule is not None and decision.level is Level.DENY:
+                self._require_stored(Resource.SERVICE, service.name)
 
     def _write_stored_session(self, session_id: str) -> None:
         known = self._store.sessions.get(fold(session_id))

@@ -35,6 +35,8 @@ def run(arguments: Sequence[str]) -> None:
     for risk in risks:
         complain(f"Warning: {risk}.")
     if not steps:
+        if warning := history.future_warning(to):
+            complain(f"Warning: {warning}.")
         print_line(f"Nothing differs from {options.to}.")
         return
     if isinstance(to, datetime) and not to.microsecond:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 import textwrap
+import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
@@ -18,6 +19,10 @@ from rostra.errors import Unavailable
 
 TIMEOUT_S: Final = 15.0
 """The agent takes up to 7 s to look the token up, and 5 s for its verdicts."""
+BACKUP_WAIT_S: Final = 15
+"""The backup that follows a change of members or secrets is known after 3 to 10 s."""
+BACKUP_IS_DUE: Final = "is known yet on"
+"""A part of the verdict ``backups`` during that time."""
 WIDTH: Final = 140
 """Of output that goes to a file."""
 TEXT_WIDTH_LEAST: Final = 40
@@ -57,6 +62,11 @@ def run(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     api = Api(options)
     status = _ask(api)
+    for _ in range(BACKUP_WAIT_S):
+        if not _only_lacks_backup(status):
+            break
+        time.sleep(1)
+        status = _ask(api)
     if options.format == "json":
         print_json(status)
     else:
@@ -64,6 +74,12 @@ def run(arguments: Sequence[str]) -> int:
         if status["hidden"] and not api.has_token:
             complain(f"No token was given. {HOW_TO_SIGN_IN}")
     return exits.OK if status["state"] == "passing" else exits.NOT_WELL
+
+
+def _only_lacks_backup(status: Status) -> bool:
+    """Whether all is well, except for a backup that the servers are about to save."""
+    faults = [each for each in status["verdicts"] if each["state"] != "passing"]
+    return [each["subject"] for each in faults] == ["backups"] and BACKUP_IS_DUE in faults[0]["text"]
 
 
 def _ask(api: Api) -> Status:

@@ -18,7 +18,7 @@ from rostra.cli.child import Child, command_line
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Answer, Api
 from rostra.cli.output import complain, print_json, reason_of
-from rostra.common.watches.follower import INDEX_VARIABLE, NEEDS_TOKEN_HEADER, NO_TOKEN, Follower
+from rostra.common.watches.follower import INDEX_VARIABLE, NO_TOKEN, Follower, is_emptied
 from rostra.common.watches.types import TYPES, Watched
 from rostra.errors import PermissionDenied, RostraError
 
@@ -70,7 +70,7 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
     """Runs the program with each document until it fails. A query that fails is tried again."""
     while True:
         try:
-            index, answer = api.block(follower.path, doing, follower.index, follower.query, may_be_missing=True, check=_require_whole)
+            index, answer = api.block(follower.path, doing, follower.index, follower.query, may_be_missing=True, check=_refuse_emptied)
         except RostraError as error:
             delay_s = follower.failed()
             complain(f"Watch errored: {error}; next attempt in {delay_s:g} s")
@@ -80,8 +80,8 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
             return code
 
 
-def _require_whole(answer: Answer) -> None:
-    if NEEDS_TOKEN_HEADER in answer.headers:
+def _refuse_emptied(answer: Answer) -> None:
+    if is_emptied(answer.headers, answer.body):
         raise PermissionDenied(f"{NO_TOKEN}, so the program is not run. Give -token, or set CONSUL_HTTP_TOKEN")
 
 

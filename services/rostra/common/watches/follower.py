@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Container
 from hashlib import sha256
 from typing import Any, Final
 
@@ -10,12 +11,17 @@ from rostra.common.watches.types import EVENT, TYPES, Watched, view_of
 
 INDEX_VARIABLE: Final = "CONSUL_INDEX"
 NEEDS_TOKEN_HEADER: Final = "x-rostra-needs-token"  # noqa: S105 (the name of a header)
-"""An answer with this header is a failure: a handler would take it for the whole state, and could empty a proxy's list."""
+"""Marks an answer that lacks entries because its request has no token."""
 NO_TOKEN: Final = "the watch has no token, and the anonymous token may not read all that it watches"  # noqa: S105 (an error text)
 SEEN_MAX: Final = 4096
 """IDs of events that are remembered: several times as many as an agent remembers."""
 
 _encode: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
+
+
+def is_emptied(headers: Container[str], body: bytes) -> bool:
+    """Whether the answer is empty, and a token could change that. A handler would take it for the truth, and could empty a proxy's list."""
+    return NEEDS_TOKEN_HEADER in headers and body.strip() in (b"", b"null", b"[]", b"{}")
 
 
 class Follower:

@@ -182,6 +182,18 @@ def test_the_right_on_a_node_covers_status_and_output_of_its_checks(store, way):
                 check_command(way(check), caller(rules), store)
 
 
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("rule", ['service "web"', 'service_prefix "w"'])
+def test_a_rule_that_denies_the_service_refuses_only_good_news(way, rule):
+    book = Book()
+    book.ok(Registration(SAME, service=Service(id="w1", name="web"), checks=(replace(FAILED, status=HealthStatus.WARNING),)))
+    denied, passing = caller(f'{node_write("n1")} {rule} {{ policy = "deny" }}'), way(replace(FAILED, status=HealthStatus.PASSING))
+    assert check_command(way(FAILED), denied, book.state.store)
+    assert check_command(passing, caller(node_write("n1")), book.state.store)
+    with pytest.raises(PermissionDenied, match="service:write"):
+        check_command(passing, denied, book.state.store)
+
+
 OTHER_VALUES = {
     "check_id": "_service_maintenance:w1",
     "name": "other",

@@ -259,3 +259,16 @@ async def test_a_parked_query_is_answered_when_its_view_becomes_too_large(world)
     grown.set()
     answer = await waiting.receive()
     assert (len(answer.json), answer.index, answer.headers["transfer-encoding"]) == (6, index, "chunked")
+
+
+async def test_a_stale_filter_on_many_instances_is_served_without_a_catalog_if_its_views_fit(roomy, tight, monkeypatch):
+    async def no_server(*_, **__):
+        raise Unavailable("no server")
+
+    monkeypatch.setattr(endpoints, "MANY_INSTANCES", 5)
+    query, expected = "stale&filter=Node==n4", b'{"db4":["all","t0"],"web":["all","t0"]}'
+    assert [(await each.get("services/", query)).body for each in (roomy, tight)] == [expected, expected]
+    monkeypatch.setattr(TopicListClient, "list", no_server)
+    assert (await roomy.get("services/", query)).body == expected
+    monkeypatch.setattr(endpoints, "MANY_STALE_INSTANCES", 5)
+    assert (await roomy.get("services/", query)).status == 500

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from rostra.common.filters import CHECK, SERVICE, SERVICE_NAME, SUMMARY, Schema, compile_filter, schemas_of
 from rostra.common.model.catalog import ServiceSummary
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES
 from rostra.errors import BadRequest, RostraError
 from rostra.gateway.api.discovery import lookups
@@ -31,6 +32,8 @@ MANY_SERVICES: Final = 2048
 the tags of each service, and a catalog applies all other conditions."""
 MANY_INSTANCES: Final = 5000
 """Most instances that are watched for a filter. Their views take about 30 MB, and 0.6 s of processor time to load."""
+MANY_STALE_INSTANCES: Final = 35_000
+"""The same for a stale read, which needs views to be served in an outage. About so many fit into the default room for views."""
 
 
 class CatalogReads:
@@ -54,6 +57,7 @@ class CatalogReads:
             return await self._reads.answer(whole)
         match = compile_filter(text, self._schemas.catalog_service) if text else None
         listed = request.rights.see((SERVICES_WITH_INSTANCES,))
+        most_instances = MANY_STALE_INSTANCES if options.consistency is Consistency.STALE else MANY_INSTANCES
         while True:
             try:
                 reading = await self._reads.reader.read(listed, options.consistency)
@@ -64,7 +68,7 @@ class CatalogReads:
             names = service_names(reading)
             if len(names) > MANY_SERVICES and not meta and understands(text, SUMMARY):
                 return await self._reads.answer(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
-            if (len(names) > MANY_SERVICES or count_instances(reading) > MANY_INSTANCES) and (answer := await self._by_catalog(request)):
+            if (len(names) > MANY_SERVICES or count_instances(reading) > most_instances) and (answer := await self._by_catalog(request)):
                 return answer
             read = self.prepare(request, options, lookups.services_on(names, meta, text, match), None, cacheable=True)
             answer = await self._reads.answer(read)

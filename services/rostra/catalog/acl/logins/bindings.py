@@ -65,11 +65,10 @@ class Binder:
             templated_policies=tuple(self._templated),
         )
 
-    def token_name(self, method: AuthMethod, labels: Identity | None = None) -> str:
-        """The name of the new token, from ``labels`` or else from the identity. It grants nothing, so a claim that cannot be read only
-        leaves the token without one."""
+    def token_name(self, method: AuthMethod) -> str:
+        """The name of the new token. It grants nothing, so a claim that cannot be read only leaves the token without one."""
         try:
-            return token_name(method, labels or self._identity)
+            return token_name(method, self._identity)
         except UnknownValue:
             return ""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import ssl
 from collections.abc import Callable
 from functools import lru_cache
@@ -18,6 +19,8 @@ from rostra.common.http_exchange import REDIRECTS, ExchangeError, Response, Tail
 from rostra.common.http_route import HttpRoute, ProxyError
 from rostra.errors import BadRequest, Unavailable
 
+log = logging.getLogger("rostra.catalog")
+
 TIMEOUT_S: Final = 4.0
 """For the whole request: look-up of the name, connection, answer, and redirects. A login makes up to two, and its client waits 10 s."""
 MAX_BYTES: Final = 1 << 20
@@ -26,6 +29,8 @@ MAX_REDIRECTS: Final = 10
 ACCEPT: Final = "application/json, application/jwk-set+json, */*;q=0.1"
 """Kubernetes serves its keys only as the second type (RFC 7517, section 8.5). The type of an answer is not checked."""
 _REDIRECTS_WITH_BODY: Final = (307, 308)
+_PROXY_FAILURES: Final = (403, 407, 502, 503, 504)
+"""Without a tunnel, a proxy answers with these for a host that it cannot serve."""
 
 
 class Page(Struct, frozen=True):
@@ -69,22 +74,47 @@ async def fetch(
     """The answer to a GET, or with ``body`` to a POST, after redirects. Raises ``Unavailable``.
 
     ``authorities`` is PEM text of those that may sign the certificate; empty: those of the system. ``admit`` is called before each request,
-    and raises ``BadRequest`` to prevent it. ``token`` and ``body`` go only to the origin of ``target``.
+    and raises ``BadRequest`` to prevent it. ``token`` and ``body`` go only to the origin of ``target``. If the proxy cannot serve
+    the host, the request is made directly.
     """
+    through = ""
+
+    async def ask(target: Target, *, is_direct: bool) -> Page:
+        nonlocal through
+        route = HttpRoute(urlsplit(target.origin), is_direct=is_direct)
+        through = route.through or through
+        context = await asyncio.to_thread(_context, authorities) if target.is_tls else None
+        page = await _exchange(route, target, context, _request(route, target, token and f"{scheme} {token}", body, body_type))
+        if route.through and not target.is_tls and body is None and page.status in _PROXY_FAILURES:
+            raise ProxyError(f"{page.status_text}{route.through}")
+        return page
+
+    async def ask_either_way(target: Target) -> Page:
+        nonlocal through
+        through = ""
+        try:
+            return await ask(target, is_direct=False)
+        except ProxyError as error:
+            advice = "list an internal host in NO_PROXY"
+            log.warning("the proxy failed, connecting directly", extra={"url": target.shown, "error": str(error), "advice": advice})
+            through = f" directly, and {error}"
+            try:
+                return await ask(target, is_direct=True)
+            except (OSError, ExchangeError) as direct:
+                raise ProxyError(f"{error}; without the proxy: {direct}") from None
+
     try:
         async with asyncio.timeout(TIMEOUT_S):
             for _ in range(MAX_REDIRECTS + 1):
                 admit(target)
-                route = HttpRoute(urlsplit(target.origin))
-                context = await asyncio.to_thread(_context, authorities) if target.is_tls else None
-                page = await _exchange(route, target, context, _request(route, target, token and f"{scheme} {token}", body, body_type))
+                page = await ask_either_way(target)
                 if not page.location or page.status not in (REDIRECTS if body is None else _REDIRECTS_WITH_BODY):
                     return page
                 target = check_next(target, urljoin(target.origin + target.path, page.location).partition("#")[0])
                 if (token or body) and target.origin != page.target.origin:
                     raise Unavailable(f"{page.target.shown} redirects to {target.origin}, but credentials go only to the configured host")
     except TimeoutError:
-        raise Unavailable(f"{target.shown} did not answer within {TIMEOUT_S:g} s{route.through}") from None
+        raise Unavailable(f"{target.shown} did not answer within {TIMEOUT_S:g} s{through}") from None
     except BadRequest as error:
         raise Unavailable(str(error)) from None
     except (OSError, ValueError, ExchangeError, ProxyError) as error:

@@ -33,8 +33,6 @@ class Person(NamedTuple):
 
     identity: Identity
     """The claims for binding rules."""
-    labels: Identity
-    """The claims for ``TokenNameFormat``. They have the mail address only if it is verified."""
     name: str
     """The verified mail address, or else ``sub``."""
     account: str
@@ -151,14 +149,13 @@ class OidcVerifier:
         return info | own
 
     def _person(self, claims: Claims, meta: Mapping[str, str]) -> Person:
-        """Only a verified address names a person (section 5.7). Rules also see one without ``email_verified``, which many providers never
-        send. Some send it as a text."""
+        """Only a verified address names a person (section 5.7). Rules and an explicit format also see one without ``email_verified``,
+        which many providers never send. Some send it as a text."""
         settings, verified, email = self._settings.id_tokens, claims.get("email_verified"), claims.get("email")
         is_verified = str(verified).lower() == "true"
-        labels = names_in(claims if is_verified or not email else claims | {"email": UNVERIFIED}, settings)
+        is_readable = is_verified or verified is None or not email
         return Person(
-            identity=names_in(claims, settings) if verified is None else labels,
-            labels=labels,
+            identity=names_in(claims if is_readable else claims | {"email": UNVERIFIED}, settings),
             name=as_token_name(email if is_verified and email and isinstance(email, str) else str(claims["sub"])),
             account=f"{settings.discovery_url}#{claims['sub']}",
             claim_names=[each[:64] for each in sorted(claims)[:MAX_CLAIM_NAMES] if not isinstance(claims[each], Unreadable)],

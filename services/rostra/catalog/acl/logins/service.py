@@ -69,7 +69,7 @@ class Logins:
                 log.warning("login failed", extra={"method": method.name, "error": str(error)})
                 raise
             try:
-                links = await self._bind(method, person.identity, person.labels)
+                links = await self._bind(method, person.identity)
             except PermissionDenied as error:
                 whose = {"method": method.name, "person": person.name, "account": person.account, "claims": " ".join(person.claim_names)}
                 log.warning("login refused by the binding rules", extra={**whose, "error": str(error)})
@@ -103,7 +103,7 @@ class Logins:
             raise PermissionDenied("ACL not found")
         return verifier
 
-    async def _bind(self, method: AuthMethod, identity: Identity, labels: Identity | None = None) -> Token:
+    async def _bind(self, method: AuthMethod, identity: Identity) -> Token:
         """What the binding rules of the method give to the identity."""
         access = self._driver.state.store.access
         binder = Binder(access, identity, self._datacenter, self._is_registered)
@@ -113,7 +113,7 @@ class Logins:
                 binder.add(rule)
             except BadRequest as error:  # another version has accepted it; rules only add rights, so the others still count
                 log.warning("binding rule ignored: its selector is invalid", extra={"rule": rule.id, "error": str(error)})
-        return replace(binder.links(), name=binder.token_name(method, labels))
+        return replace(binder.links(), name=binder.token_name(method))
 
     def _is_registered(self, kind: str, name: str) -> bool:
         store = self._driver.state.store

@@ -69,7 +69,7 @@ async def test_a_thousand_groups_are_read_and_a_list_that_is_left_out_is_named(g
 
 async def test_neither_a_format_nor_an_update_makes_a_token_that_of_another_person(guarded: World, company: Company) -> None:
     await create(guarded, company, Config=company.config(ClaimMappings={"/email": "mail"}), TokenNameFormat="by ${value.mail}")
-    for verified, name in ((True, "by a\ufffdb"), (None, "7"), (False, "7")):
+    for verified, name in ((True, "by a\ufffdb"), (None, "by a\ufffdb"), (False, "7")):
         token = await log_in(guarded, company, email="a\nb", email_verified=verified)
         assert token["Name"] == name
     changed = await ask(guarded, "PUT", f"acl/token/{token['AccessorID']}", {**token, "Account": "other"})
