@@ -104,7 +104,7 @@ class Parser:
         """A flag with one value; of several, the last counts. With the default ``None``, an empty value differs from none."""
         self._add(Flag(name, text, default, metavar, choices=choices))
 
-    def number(self, name: str, text: str, *, default: int = 0) -> None:
+    def number(self, name: str, text: str, *, default: int | None = 0) -> None:
         self._add(Flag(name, text, default, "number", _whole))
 
     def unsigned(self, name: str, text: str, *, default: int | None = 0) -> None:

@@ -15,6 +15,7 @@ from urllib.parse import urlencode
 import pytest
 
 from rostra.cli import exits, lock_recipe
+from rostra.cli.child import GRACE_S
 from rostra.cli.commands import lock
 from rostra.cli.http_api import TIMEOUT_S, Answer, Api, Refused
 from rostra.cli.lock_recipe import Mutex, Semaphore
@@ -188,6 +189,31 @@ def test_the_program_survives_an_outage(monkeypatch: pytest.MonkeyPatch, limit: 
         return await machine.run(f"-n={limit}") == exits.OK and has_worked(machine, 25)
 
     assert sweep(is_whole, 7.5, 50).count(False) == 0
+
+
+def test_only_a_mutex_survives_a_slow_restart_of_its_agent(monkeypatch: pytest.MonkeyPatch, limit: int) -> None:
+    async def is_whole(phase: float) -> bool:
+        machine = Machine(monkeypatch, 25)
+        asyncio.get_running_loop().call_later(1 + phase, refuse, machine, 7.9)
+        return await machine.run(f"-n={limit}") == exits.OK and has_worked(machine, 25)
+
+    assert set(sweep(is_whole, 2.5, 10)) == {limit == 1}
+
+
+def test_the_program_can_be_killed_within_the_lock_delay_of_an_agent_that_left(monkeypatch: pytest.MonkeyPatch, limit: int) -> None:
+    async def is_in_time(phase: float) -> bool:
+        machine = Machine(monkeypatch, 100)
+        left_at = now() + 1 + phase
+        asyncio.get_running_loop().call_at(left_at, refuse, machine, 100)
+        return await machine.run(f"-n={limit}") != exits.OK and now() + GRACE_S < left_at + 15
+
+    assert all(sweep(is_in_time, 2.5, 10))
+
+
+def refuse(machine: Machine, seconds: float) -> None:
+    """The agent stops. A write ends its waiting reads."""
+    machine.agent.outage.begin("refusing", seconds)
+    machine.agent.hold("other", 0)
 
 
 def test_a_program_that_starts_after_renewals_were_lost_has_the_whole_time(monkeypatch: pytest.MonkeyPatch, limit: int) -> None:

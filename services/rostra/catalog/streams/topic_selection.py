@@ -19,7 +19,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import CHECK, SUMMARY, compile_filter
 from rostra.common.filters.selectors import Schemas
 from rostra.common.model.catalog import Check, HealthStatus, Node, ServiceInstance, ServiceSummary
-from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, Entry, Topic, TopicKind
+from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES_WITH_INSTANCES, Entry, Topic, TopicKind
 from rostra.common.model.wan_addresses import wan_instance, with_wan_addresses
 from rostra.errors import BadRequest
 from rostra.v1.catalog_stream_pb2 import FILTER_FIELDS_CATALOG_SERVICE, FILTER_FIELDS_CHECK, FILTER_FIELDS_UNSPECIFIED, ListTopicRequest
@@ -56,10 +56,11 @@ class TopicSelection:
 
     @property
     def topics(self) -> tuple[Topic, ...]:
-        """The list changes only with one of these."""
+        """The list changes only with one of these. The list of all checks is also a signal for changes of instances."""
         if self._is_by_instances:
             return SERVICES_WITH_INSTANCES, NODES
-        return (self._topic, NODES) if self._joins_nodes else (self._topic,)
+        topics = (self._topic, NODES) if self._joins_nodes else (self._topic,)
+        return (*topics, SERVICES_WITH_INSTANCES) if self._topic == ANY_CHECKS else topics
 
     def count_records(self, store: Store) -> int:
         """How many records the conditions are applied to."""

@@ -28,6 +28,10 @@ from rostra.errors import BadRequest, RostraError, Unavailable
 
 ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 PASSED_ON: Final = (signal.SIGUSR1, signal.SIGUSR2)
+MUTEX_RETRIES: Final = 8
+"""If the agent has left, these seconds and the program's ``GRACE_S`` must end within the lock delay of 15 s."""
+SEMAPHORE_RETRIES: Final = 3
+"""Fewer, because no lock delay protects a slot."""
 SAME_S: Final = 1.0
 """Signals within this time count as one: ``timeout`` and service managers signal both a process and its group."""
 
@@ -89,7 +93,11 @@ def _options(arguments: Sequence[str]) -> Namespace:
     )
     add_server_flags(parser)
     parser.switch("child-exit-code", "Exit with 2 if the program fails, or the lock is lost while it runs.")
-    parser.number("monitor-retry", "How often a read of the lock may fail in a row, a second apart, before it counts as lost.", default=3)
+    parser.number(
+        "monitor-retry",
+        "How often a read of the lock may fail in a row, a second apart, before it counts as lost: 8, or 3 with -n above 1.",
+        default=None,
+    )
     parser.number("n", "How many may hold the lock at once. All of them must give the same number.", default=1)
     parser.value("name", "The name of the session; made of the program and the prefix by default.", metavar="name")
     parser.switch("pass-stdin", "Give this command's standard input to the program.")
@@ -102,6 +110,8 @@ def _options(arguments: Sequence[str]) -> Namespace:
         raise BadRequest("Key prefix and child command must be specified")
     if options.n <= 0:
         raise BadRequest("Lock holder limit must be positive")
+    if options.monitor_retry is None:
+        options.monitor_retry = MUTEX_RETRIES if options.n == 1 else SEMAPHORE_RETRIES
     if options.monitor_retry < 0:
         raise BadRequest("Number for 'monitor-retry' must be >= 0")
     options.timeout = options.timeout or getattr(options, "try")

@@ -7,6 +7,7 @@ The output is for everybody who may read the service, so it has no credentials o
 from __future__ import annotations
 
 import asyncio
+import re
 from base64 import b64encode
 from collections.abc import Mapping
 from typing import Final
@@ -24,6 +25,8 @@ DEFAULT_HEADERS: Final = {"User-Agent": "Consul Health Check", "Accept": "text/p
 PORTS: Final = {"http": 80, "https": 443}
 FOR_ONE_HOST: Final = frozenset({"host", "authorization", "cookie", "www-authenticate"})
 TOO_MANY_REQUESTS: Final = 429
+BRACKETED_IPV4: Final = re.compile(r"^(\w+://(?:[^/?#]*@)?)\[(\d+(?:\.\d+){3})\](?=[:/?#]|$)")
+"""Fabio writes the URL of its own check in this way. Consul accepts it, and ``urlsplit`` does not."""
 
 
 class HttpCheck:
@@ -31,8 +34,8 @@ class HttpCheck:
 
     def __init__(self, definition: CheckDefinition, dialer: Dialer, output_max_size: int, *, follows_own: bool = False) -> None:
         """``follows_own``: in spite of ``disable_redirects``, follow those that keep the scheme, the host and the port."""
-        self._url = definition.http
-        self._shown_url = shown_url(definition.http)
+        self._url = BRACKETED_IPV4.sub(r"\1\2", definition.http)
+        self._shown_url = shown_url(self._url)
         self._method = definition.method.upper() or "GET"
         self._headers = definition.header
         self._body = definition.body.encode()

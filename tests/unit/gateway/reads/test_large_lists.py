@@ -140,7 +140,17 @@ async def test_a_large_list_gets_a_view_only_when_it_is_read_again(roomy, monkey
     first = await roomy.get("health_state/any")
     assert roomy.hub.stats()["views"]["topics"] == "1"
     assert await roomy.get("health_state/any") == first
-    assert roomy.hub.stats()["views"]["topics"] == "2"
+    assert roomy.hub.stats()["views"]["topics"] == "3"  # the checks, and the services as their signal
+
+
+async def test_a_moved_instance_wakes_the_list_of_all_checks(catalog, roomy, tight):
+    before = await roomy.get("health_state/any")
+    waiting = asyncio.gather(*(each.get("health_state/any", f"index={before.index}") for each in (roomy, tight)))
+    await until(lambda: roomy.reads.query_slots.taken and tight.reads.query_slots.taken)
+    old = instance(2, "web")
+    await catalog.role.writes.write(old)
+    index = await catalog.role.writes.write(replace(old, service=replace(old.service, port=81)))
+    assert [(each.index, each.body) for each in await waiting] == [(index, before.body)] * 2
 
 
 @pytest.mark.parametrize("limit", ["MANY_SERVICES", "MANY_INSTANCES"])

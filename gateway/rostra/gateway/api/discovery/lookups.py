@@ -149,7 +149,9 @@ def service_checks(name: str, meta: Pairs) -> Lookup:
 
 
 def state_checks(state: str, meta: Pairs) -> Lookup:
-    """``/v1/health/state/STATE``. The list for an unknown state is empty, as in Consul."""
+    """``/v1/health/state/STATE``. The list for an unknown state is empty, as in Consul.
+
+    The list of all checks also wakes when an instance changes: Fabio waits only for it, and then reads the catalog."""
     topic = Topic(TopicKind.CHECKS, state) if state in _STATES else ANY_CHECKS
 
     def rows(views: Views) -> Iterable[Row | None]:
@@ -160,7 +162,10 @@ def state_checks(state: str, meta: Pairs) -> Lookup:
 
     whole = None if meta or state not in _STATES else lambda views: join_list(views[0].fragments(fragments.check))
     listing = partial(listings.state_checks, topic, meta, is_known=state in _STATES)
-    return Lookup((topic, NODES) if meta else (topic,), ("state", state, meta), rows, _list, whole, nearness=True, listing=listing)
+    lookup = Lookup((topic, NODES) if meta else (topic,), ("state", state, meta), rows, _list, whole, nearness=True, listing=listing)
+    if topic != ANY_CHECKS:
+        return lookup
+    return replace(lookup, topics=(*lookup.topics, SERVICES_WITH_INSTANCES), signal=lambda views: _last_change_of_instance(views[-1:]))
 
 
 def _is_on_node_with(nodes_view: View, name: str, meta: Pairs) -> bool:
