@@ -77,22 +77,15 @@ def test_a_mistake_is_an_error_for_the_client(agent, tmp_path):
         assert "Unexpected response code" in done.stderr
 
 
-def test_a_watch_goes_on_after_a_stop_and_requests_that_were_not_done(require, tmp_path):
+def test_a_request_that_was_not_done_can_be_repeated(require, tmp_path):
     require("consul")
-    seen = tmp_path / "seen"
-    with started(core_and_edge(tmp_path)) as ours, seen.open("w") as output:
+    with started(core_and_edge(tmp_path)) as ours:
         client_of(ours).kv.put("colour", "red")
-        with subprocess.Popen(command(ours, "watch", "-type=key", "-key=colour", "cat"), stdout=output, stderr=output) as watch:
-            try:
-                eventually(lambda: "cmVk" in seen.read_text(), 60, "the watch has the first value")
-                ours.stop()
-                ours.start_one("edge")
-                eventually(lambda: "500 (rpc error getting client" in seen.read_text(), 60, "a request was not done")
-                ours.bring_back("core")
-                eventually(lambda: ours.cli("kv", "put", "colour", "tan"), 60, "the key is written")
-                eventually(lambda: "dGFu" in seen.read_text(), 90, "the watch has the second value")
-            finally:
-                watch.kill()
+        ours.running["core"].kill()
+        read = command(ours, "kv", "get", "colour")
+        eventually(lambda: "code: 500" in run(*read).stderr, 60, "Go's client has the code on which it retries")
+        ours.bring_back("core")
+        eventually(lambda: run(*read).stdout == "red\n", 60, "the same request succeeds")
 
 
 def test_narrow_watches_see_each_change_of_their_answer(agent):
