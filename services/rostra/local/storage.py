@@ -38,6 +38,10 @@ RESERVE_BYTES: Final = 1 << 20
 """Free space that a write requires on the disk, because the pages of the LMDB tree need room besides the records."""
 
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+_DAMAGED: Final = (
+    "The file is damaged. Delete it, and start again. This loses the services, checks and maintenance modes that were set over this "
+    "agent's API: register them again. Services of configuration files, containers and pods return by themselves"
+)
 
 
 class LocalStore:
@@ -67,7 +71,9 @@ class LocalStore:
                 elif version != VERSION:
                     raise RostraError(f"{self._path}: this version of rostra cannot read format version {version!r}")
                 records = [_read(key, value) for key, value in transaction.cursor() if key != b"version"]
-        except (OSError, lmdb.Error, DecodeError, ValueError) as error:
+        except (lmdb.InvalidError, lmdb.CorruptedError, lmdb.PageNotFoundError, DecodeError) as error:
+            raise RostraError(f"{self._path}: cannot be read: {error}. {_DAMAGED}") from error
+        except (OSError, lmdb.Error, ValueError) as error:
             raise RostraError(f"{self._path}: cannot be read: {error}") from error
         return {_key(record.entry): record for record in records}
 

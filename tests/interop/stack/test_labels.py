@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from tests.support.sizes import IS_FULL, sized
 from tests.support.waiting import eventually
 
-from ...process.deploy.previous import NoHistory, fourth_version, program_of
+from ...process.deploy.previous import NoHistory, fourth_version, last_version, program_of
 from ...process.harness.program import Program, this_rostra
 from . import label_cases as forms
 from .isolation import isolated, own_folder
@@ -121,3 +123,48 @@ def test_the_judge_finds_the_fault_of_the_released_version() -> None:
         judge.judge(written(()))
         with pytest.raises(AssertionError, match=r"main0.example/ has another result: .*wiki-app-1"):
             judge.judge(TWO_PROJECTS, within_s=2)
+
+
+@isolated
+def test_guessed_names_route_as_with_both_released_versions() -> None:
+    """The third machine has version 0.5. Traefik's own file uses the names of both versions."""
+    judge, engine = Judge(), StandIn(own_folder(), machines=3)
+    try:
+        fifth = program_of(last_version(), own_folder() / "fifth")
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+
+    def box(name: str, router: str, machine: int, project: str = "", service: str = "web") -> Box:
+        labels = {"traefik.enable": "true", f"traefik.http.routers.{router}.rule": f"Host(`{router}`)"}
+        if project:
+            labels |= {"com.docker.compose.project": project, "com.docker.compose.service": service}
+        return Box(name, labels, {"80/tcp": "0.0.0.0"}, machine=machine)
+
+    def reaches(host: str, *names: str) -> None:
+        def compare() -> bool:
+            answers = {judge.through.ask(f"http://{host}/") for _ in range(6)}
+            assert {each.split()[1].partition(":")[0] for each in answers if each.startswith("200")} == set(names), answers
+            return True
+
+        eventually(compare, LIMIT_S, f"{host} reaches {names}")
+
+    file = own_folder() / "routes.yaml"
+    routers = {name: {"rule": f"Host(`{name}.file`)", "service": f"{name}@consulcatalog"} for name in ("web", "web-blue")}
+    file.write_text(json.dumps({"http": {"routers": routers}}))
+    judge.through.further["file"] = {"filename": str(file)}
+    with judge.running(engine, this_rostra(), this_rostra(), fifth):
+        engine.start([box("blue", "shop", 0, "blue"), box("run1", "run", 0), box("run2", "run", 0), box("run3", "run", 1)])
+        engine.start([box("new", "api", 0, "mixed", "api"), box("old", "api", 2, "mixed", "api")])
+        reaches("web.file", "blue")
+        reaches("run", "run1", "run2", "run3")
+        reaches("api", "new", "old")
+        engine.start([box("green", "shop", 1, "green")])
+        reaches("shop", "blue", "green")
+        reaches("web.file", "blue", "green")
+        reaches("web-blue.file", "blue")
+        stranger = box("stranger", "wiki", 1, "wiki")
+        stranger.labels[f"traefik.http.services.web.{forms.PORT}"] = "80"
+        engine.start([stranger, box("namesake", "blog", 0, "blog")])
+        reaches("wiki", "stranger")
+        reaches("blog", "namesake")
+        reaches("shop", "blue", "green")

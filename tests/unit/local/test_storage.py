@@ -141,3 +141,14 @@ def test_records_of_another_version_are_refused_and_named(tmp_path: Path, key: b
         transaction.put(key, value)
     with pytest.raises(RostraError, match=r"registrations\.mdb"):
         again(tmp_path)
+
+
+def test_a_file_of_zeros_names_the_way_out_and_the_loss(tmp_path: Path) -> None:
+    file = tmp_path / "registrations.mdb"
+    file.write_bytes(bytes(32768))
+    store = LocalStore(tmp_path)
+    with pytest.raises(RostraError, match=r"Delete it.*loses the services"):
+        store.open()
+    file.unlink()
+    assert store.open() == {}
+    store.close()

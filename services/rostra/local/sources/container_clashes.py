@@ -21,8 +21,9 @@ from rostra.common.rpc.time_slices import TimeSlice
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError
 from rostra.local.sources.container_instances import GUESSED
+from rostra.local.sources.container_pools import Census, label_name
 from rostra.local.sources.container_references import defined_in, references
-from rostra.local.sources.container_routes import BY_NAME, LABEL, RENAMED, normal_name
+from rostra.local.sources.container_routes import BY_NAME, LABEL, normal_name
 from rostra.local.sources.feed import RETRY_S, Group, printable
 from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader, Reading
@@ -32,7 +33,7 @@ log = logging.getLogger("rostra.local")
 PAUSE_S: Final = 1.0
 """Between two comparisons. In a large cluster, the list changes all the time."""
 REFRESH_S: Final = 2.0
-"""Longest time that a container with ``NAME@docker`` waits for the catalog."""
+"""Longest time that a container with Traefik's labels waits for the catalog."""
 
 
 class Clashes:
@@ -41,6 +42,8 @@ class Clashes:
     def __init__(self, reader: Reader, secret: Callable[[], str]) -> None:
         self.defined: set[str] | None = None
         """Traefik's items in the catalog, at the last reading. None before the first."""
+        self.census = Census()
+        """Their settings, at the same reading."""
         self._reader = reader
         self._secret = secret
         self._services: list[ServiceSummary] = []
@@ -91,11 +94,14 @@ class Clashes:
         index, services = view.index, [each for each in view.values() if isinstance(each, ServiceSummary)]
         time_slice = TimeSlice()
         defined: set[str] = set()
+        census = Census()
         for summary in services:
             if time_slice.is_over():
                 await time_slice.next()
             if "traefik.enable=false" not in summary.tags or "traefik.enable=true" in summary.tags:
                 defined |= defined_in(summary.tags)
+                census.add(summary.name, summary.tags)
+        self.census = census
         self._index, self._services, self.defined = index, services, defined
 
 
@@ -164,7 +170,7 @@ def _definitions(tags: Sequence[str]) -> Iterable[tuple[str, str]]:
     for tag in tags if "traefik.enable=false" not in tags else ():
         key, _, value = tag.partition("=")
         if (found := LABEL.fullmatch(key)) and not found[4].lower().startswith("loadbalancer.server."):
-            key = f"traefik.{found[1].lower()}.{found[2].lower()}.{found[3].removesuffix(RENAMED)}.{found[4].lower()}"
+            key = f"traefik.{found[1].lower()}.{found[2].lower()}.{label_name(found[3])}.{found[4].lower()}"
             yield key, value.replace(", ", ",")
 
 

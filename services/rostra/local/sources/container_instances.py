@@ -90,7 +90,7 @@ class _Mapping:
         instances = [(replace(each, tags=(*each.tags, *tags.get(port, ()))), checks) for port, (each, checks) in found.items()]
         if None in tags:
             instances.append((Service(f"{self._id}:labels", f"{self._name}-labels", tags=tuple(tags[None])), []))
-        self.problems += [*routes.problems, *settings.without_effect(found.keys())]
+        self.problems += [*routes.problems, *settings.without_effect(found.keys()), *settings.overlooked_heartbeats(found.keys())]
         return instances
 
     def _names(self) -> Names:

@@ -58,11 +58,15 @@ class Settings:
         """By port (0: all) and name."""
         self._unread: set[tuple[int, str]] = set()
         """Unknown variables that look like settings. Their values may be secrets."""
+        self._labelled: set[tuple[int, str]] = set()
+        """The settings that are labels."""
         uses_variables = any(map(_OF_REGISTRATOR.match, variables))
         for given in (variables, labels):
             for key, value in given.items():
                 if found := _SETTING.fullmatch(key):
                     port, name = int(found[1] or 0), found[2].upper()
+                    if given is labels:
+                        self._labelled.add((port, name))
                     if given is labels or name in _KNOWN or name in listed:
                         self._values[port, name] = value.strip()  # a block of YAML ends with a line break
                     elif name.startswith("CHECK_") or ((port or uses_variables) and not _SECRET.search(name)):
@@ -75,7 +79,11 @@ class Settings:
         """Whether they are clearly meant for registration. Many images set ``SERVICE_NAME`` for themselves."""
 
     def check(self) -> None:
-        check_texts({_key(*place): value for place, value in self._values.items()})
+        texts = {_key(*place): value for place, value in self._values.items()}
+        for port, name in self._values:
+            if name == "TAGS":  # white space around a tag is dropped, but counts for the size
+                texts[_key(port, name)] = ",".join(self.tags(port)).ljust(len(self.get(port, name)))
+        check_texts(texts)
 
     def without_effect(self, served: Collection[Port]) -> Iterator[str]:
         """Names the settings that change nothing in the instances with these ports."""
@@ -94,6 +102,20 @@ class Settings:
                 yield f"{_key(port, name)} has no effect without a TCP port: use HEALTHCHECK"
             elif name in _OPTIONS and not any(self._is_set(number, check) for number, _ in concerned for check in _OPTIONS[name]):
                 yield f"{_key(port, name)} has no effect without {' or '.join(sorted(_OPTIONS[name]))}"
+
+    def overlooked_heartbeats(self, served: Collection[Port]) -> Iterator[str]:
+        """Names a TTL check in a variable beside another check in a label. The variable is probably the image's, and gets no heartbeat."""
+        for port, _ in served:
+            ttl = self._place(port, "CHECK_TTL")
+            if not self._values.get(ttl) or ttl in self._labelled:
+                continue
+            for name in sorted(_PROBES):
+                if self._is_set(port, name) and (probe := self._place(port, name)) in self._labelled:
+                    both = f"it has both the label {_key(*probe)} and the variable {_key(*ttl)}, which needs heartbeats"
+                    yield f"{both}: set the label {_key(*ttl)}, empty for none"
+
+    def _place(self, port: int, name: str) -> tuple[int, str]:
+        return port if (port, name) in self._values else 0, name
 
     def first_key(self, port: int) -> str:
         return min(_key(each, name) for each, name in self._values if each == port)
@@ -165,7 +187,7 @@ class Settings:
                 raise BadRequest(f"{_key(each, name)} is no known setting of a check")
 
     def _wrong(self, port: int, name: str, reason: str) -> BadRequest:
-        return BadRequest(f"{_key(port if (port, name) in self._values else 0, name)}: {reason}")
+        return BadRequest(f"{_key(*self._place(port, name))}: {reason}")
 
 
 def _key(port: int, name: str) -> str:

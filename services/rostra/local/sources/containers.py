@@ -24,6 +24,7 @@ from rostra.local.sources.container_answers import ALIVE, Container, Event, Surr
 from rostra.local.sources.container_clashes import Clashes
 from rostra.local.sources.container_instances import group_of
 from rostra.local.sources.container_places import Rules
+from rostra.local.sources.container_pools import Member, with_pools
 from rostra.local.sources.container_reach import closed_instances, has_address, with_closed, without_ports_of_machine
 from rostra.local.sources.container_references import defined_by, left_to_docker, needed_by
 from rostra.local.sources.container_surroundings import surroundings_of
@@ -93,6 +94,8 @@ class _Known:
         """Traefik's items that a container expects from others, by its ID."""
         self._defined: dict[str, set[str]] = {}
         """Traefik's items that a container defines, by its ID. They count before the catalog has them."""
+        self._members: dict[str, Member] = {}
+        """The containers with instances, by ID."""
         self._left: dict[str, tuple[Group, set[str], Group]] = {}
         """The last arguments and result of ``left_to_docker``, by ID. Each event delivers all groups."""
         self._owner: tuple[str, Container] | None = None
@@ -109,22 +112,24 @@ class _Known:
 
     def put(self, container_id: str, group: Group | None) -> None:
         """Stores the group as the last one: if two have one name for a moment, the later one counts. None: the container has ended."""
-        for table in (self.groups, self._needed, self._defined, self._left):
+        for table in (self.groups, self._needed, self._defined, self._left, self._members):
             table.pop(container_id, None)
         if group is None:
             return
         self.groups[container_id] = group
         self._defined[container_id] = defined_by(group)
+        if group.services:
+            self._members[container_id] = Member(self.containers[container_id].config, group)
         if group.services and (needed := needed_by(self.containers[container_id], group)):
             self._needed[container_id] = needed
 
     async def look_up(self, container: Container) -> None:
         """Reads the catalog if the container's tags depend on it. Tags that differ from a replica's make Traefik drop the route."""
-        if self._clashes is not None and any("@docker" in value for value in (container.config.labels or {}).values()):
+        if self._clashes is not None and any(key.startswith("traefik.") for key in container.config.labels or ()):
             await self._clashes.refresh()
 
     def redefine(self) -> None:
-        if self._needed:
+        if self._needed or any(each.candidates for each in self._members.values()):
             self.amend()
 
     def guests_of(self, container_id: str) -> list[str]:
@@ -169,6 +174,7 @@ class _Known:
                     if key not in self._left or self._left[key][:2] != (groups[key], items):
                         self._left[key] = groups[key], items, left_to_docker(groups[key], items)
                     groups[key] = self._left[key][2]
+            groups |= with_pools(groups, self._members, self._clashes.census)
         return list(groups.values())
 
     def _reachable(self, container_id: str, group: Group) -> Group:

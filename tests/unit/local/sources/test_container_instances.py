@@ -289,3 +289,17 @@ def test_routes_in_registrators_tags_get_no_further_router_or_service(key: str) 
     labels = {"traefik.enable": "true", "SERVICE_NAME": "shop", "SERVICE_TAGS": "traefik.http.routers.a.rule=Host(`a`)"}
     group = mapped(recorded("web", {**labels, f"traefik.http.{key}": "true"}))
     assert (routes(group), group.problem) == ({"shop": ["routers.a.rule=Host(`a`)", f"{key}=true"]}, "")
+
+
+@pytest.mark.parametrize("key", ["SERVICE_TAGS", "SERVICE_80_TAGS"])
+def test_tags_may_be_a_block_of_yaml(key: str) -> None:
+    assert mapped(recorded("web", {key: "a,\nb\t,\r\n c\n"})).services[0][0].tags == ("a", "b", "c")
+    assert mapped(recorded("web", {key: "a\nb"})).problem == f"{key} has a control character"
+
+
+def test_a_heartbeat_of_the_image_beside_a_labelled_check_is_named_until_a_label_decides() -> None:
+    for labels, checks in (({}, 3), ({"SERVICE_CHECK_TTL": ""}, 2), ({"SERVICE_CHECK_TTL": "5s"}, 3)):
+        answer = recorded("web", labels)
+        answer["Config"]["Env"].append("SERVICE_CHECK_TTL=30s")
+        group = mapped(answer)
+        assert (len(group.services[0][1]), "needs heartbeats" in group.problem) == (checks, not labels)
