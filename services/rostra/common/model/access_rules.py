@@ -35,6 +35,17 @@ CONFIG_KEYS: Final[Mapping[str, Set[str]]] = {
     }),
 }  # fmt: skip
 """The types of auth methods, and the keys of their configuration."""
+NEUTRAL_VALUES: Final[Mapping[str, Mapping[str, object]]] = {
+    "jwt": {
+        "VerboseOIDCLogging": False, "OIDCClientID": "", "OIDCClientSecret": "", "OIDCScopes": [], "OIDCACRValues": [],
+        "AllowedRedirectURIs": [],
+    },
+    "oidc": {
+        "VerboseOIDCLogging": False, "OIDCClientUsePKCE": True, "OIDCClientAssertion": None, "JWKSURL": "", "JWKSCACert": "",
+        "JWTValidationPubKeys": [], "BoundIssuer": "", "ExpirationLeeway": 0, "NotBeforeLeeway": 0,
+    },
+}  # fmt: skip
+"""Further keys of Consul, each with the value that asks for what rostra does anyway. Only that value and null are accepted."""
 REQUIRED_KEYS: Final = {
     "kubernetes": ("Host", "CACert", "ServiceAccountJWT"),
     "oidc": ("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs"),
@@ -101,6 +112,8 @@ def level_of_record(record: AccessRecord) -> int:
             is_new = not record.origin and any(each.template not in FIRST_TEMPLATES for each in record.templated_policies)
         case BindingRule():
             is_new = "/" in _VARIABLE.sub("", record.bind_name) and record.bind_name not in FIRST_TEMPLATES
+        case AuthMethod(type="jwt" | "oidc") if NEUTRAL_VALUES[record.type].keys() & _as_written(record).keys():
+            return 6
         case AuthMethod(type="oidc") if "OIDCDisableUserInfo" in _as_written(record):
             return 5
         case AuthMethod(type="oidc"):
@@ -203,14 +216,17 @@ def _as_written(method: AuthMethod) -> dict[str, object]:
         config = msgspec.json.decode(method.config, type=dict[str, object])
     except msgspec.DecodeError as error:
         raise BadRequest(f"Invalid Auth Method: error decoding config: {error}", field="Config") from None
-    names = {name.lower(): name for name in CONFIG_KEYS.get(method.type, ())}
+    names = {name.lower(): name for name in (*CONFIG_KEYS.get(method.type, ()), *NEUTRAL_VALUES.get(method.type, ()))}
     return {names.get(name.lower(), name): value for name, value in config.items()}
 
 
 def _check_config(kind: str, config: Mapping[str, object]) -> None:
-    unknown = sorted(config.keys() - CONFIG_KEYS[kind])
+    neutral = NEUTRAL_VALUES.get(kind, {})
+    accepted = {name for name, value in neutral.items() if config.get(name) in (None, value)}
+    unknown = sorted(config.keys() - CONFIG_KEYS[kind] - accepted)
     if unknown:
         problem = f"error decoding config: 1 error(s) decoding:\n\n* '' has invalid keys: {', '.join(unknown)}"
+        problem += "".join(f"\n* {name} can only be {msgspec.json.encode(neutral[name]).decode()}" for name in unknown if name in neutral)
         raise BadRequest(f"Invalid Auth Method: {problem}", field="Config")
     if kind == "jwt" and sum(bool(config.get(source)) for source in KEY_SOURCES) != 1:
         sources = "'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL'"

@@ -14,9 +14,10 @@ from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
 
 class JwtVerifier:
-    """Verifies JSON Web Tokens."""
+    """Verifies JSON Web Tokens. ``from_provider``: only the provider itself sends them, so each may cause a fetch of its keys."""
 
-    def __init__(self, settings: JwtSettings, clock: Callable[[], float], *, requires_https: bool) -> None:
+    def __init__(self, settings: JwtSettings, clock: Callable[[], float], *, requires_https: bool, from_provider: bool = False) -> None:
+        self._from_provider = from_provider
         self._settings = settings
         self._clock = clock
         self._given = [read_public_key(text, f"JWTValidationPubKeys[{number}]") for number, text in enumerate(settings.public_keys)]
@@ -52,7 +53,7 @@ class JwtVerifier:
         try:
             return await self._read(token, keys)
         except PermissionDenied:  # the provider may have a new key, under a new ID or under the same
-            renewed = await self.fetched.renewed(key_id)
+            renewed = await self.fetched.renewed(key_id, at_once=self._from_provider)
             if renewed == keys:
                 raise
         return await self._read(token, renewed)

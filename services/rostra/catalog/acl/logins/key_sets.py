@@ -45,9 +45,10 @@ class FetchedKeys:
         await self._keep_fresh()
         return self._with_id(key_id)
 
-    async def renewed(self, key_id: str) -> Sequence[Key]:
-        """The same after another fetch, unless there has just been one. Raises ``Unavailable`` if no keys are recent enough."""
-        await self._fetch_again()
+    async def renewed(self, key_id: str, *, at_once: bool = False) -> Sequence[Key]:
+        """The same after another fetch, unless there has just been one and ``at_once`` is false. Raises ``Unavailable`` if no keys are
+        recent enough."""
+        await self._fetch_again(at_once=at_once)
         return self._with_id(key_id)
 
     async def description(self) -> dict[str, Any]:
@@ -59,8 +60,8 @@ class FetchedKeys:
         if self._age_s() > (FRESH_S if self._renewal is None else KEPT_S):
             await self._fetch_again()
 
-    async def _fetch_again(self) -> None:
-        if self._renewal is None and abs(self._clock() - self._tried_at) > PAUSE_S:  # the clock can be set back
+    async def _fetch_again(self, *, at_once: bool = False) -> None:
+        if self._renewal is None and (at_once or abs(self._clock() - self._tried_at) > PAUSE_S):  # the clock can be set back
             # A task of its own, which ends by the time limit of its requests. Otherwise a client could prevent each fetch by hanging up.
             self._renewal = asyncio.create_task(self._renew(), name="logins: fetch keys")
         if self._renewal is not None:

@@ -46,7 +46,8 @@ class Verifiers:
                 self._kept[key] = JwtVerifier(read_jwt_settings(config), self._clock, requires_https=self._requires_https)
             elif method.type == "oidc":
                 settings = read_oidc_settings(config)
-                self._kept[key] = OidcVerifier(settings, JwtVerifier(settings.id_tokens, self._clock, requires_https=True), self._clock)
+                id_tokens = JwtVerifier(settings.id_tokens, self._clock, requires_https=True, from_provider=True)
+                self._kept[key] = OidcVerifier(settings, id_tokens, self._clock)
             else:
                 self._kept[key] = KubernetesVerifier(config)
         self._kept.move_to_end(key)
