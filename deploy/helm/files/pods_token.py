@@ -11,7 +11,7 @@ from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
-RULES = 'service_prefix "" { policy = "write" } service "consul" { policy = "read" }'
+RULES = 'service_prefix "" { policy = "write" } service "consul" { policy = "read" } service "rostra-external-checks" { policy = "read" }'
 AGAIN_S = 2
 
 

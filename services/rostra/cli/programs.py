@@ -21,15 +21,17 @@ _VALUE_MAX: Final = 128
 
 
 class Parameter(NamedTuple):
-    """What ``-for`` or ``-prefix`` means to a program. The flag is required if there is no default."""
+    """What ``-for`` or ``-prefix`` means to a program. The flag is required if it has no default and no entry in ``_WITH_FLAG``."""
 
     meaning: str
     default: str = ""
     is_path: bool = False
+    keeps_last_slash: bool = False
 
 
 class Program(NamedTuple):
-    """Rules and settings are templates of ``$for``, ``$prefix``, ``$label`` (``$for`` as a DNS label) and the agent's address."""
+    """Rules and settings are templates of ``$for``, ``$prefix``, the agent's address, ``$folder`` (``$for`` without a last slash) and
+    ``$label`` (``$for``, or else ``$prefix``, as a DNS label)."""
 
     parameters: Mapping[str, Parameter]
     write: Sequence[str]
@@ -53,12 +55,13 @@ _SESSIONS: Final = 'session_prefix ""'
 _SERVICES: Final = 'service_prefix ""'
 _NODES: Final = 'node_prefix ""'
 _AGENTS: Final = 'agent_prefix ""'
+_RUNNERS: Final = 'service "rostra-external-checks"'
 _RELEASE_LOCKS: Final = "destroy any session, which releases other programs' locks"
 _READ_AGENTS: Final = "read every agent's settings, metrics and log"
 
 _TERRAFORM: Final = Program(
-    parameters={"for": Parameter("the path of the state", is_path=True)},
-    write=('key "$for"', 'key_prefix "$for/"', 'key_prefix "$for-env:"', _SESSIONS),  # state, lock and chunks, workspaces
+    parameters={"for": Parameter("the path of the state", is_path=True, keeps_last_slash=True)},
+    write=('key "$for"', 'key_prefix "$folder/.lock"', 'key_prefix "$folder/tfstate."', 'key_prefix "$for-env:"', _SESSIONS),
     read=(),
     excess=_RELEASE_LOCKS,
     file="main.tf",
@@ -71,7 +74,7 @@ _TERRAFORM: Final = Program(
 PROGRAMS: Final[Mapping[str, Program]] = {
     "external-checks": Program(
         parameters={"for": Parameter("the prefix of the external nodes' names")},
-        write=('node_prefix "$for"', 'service "rostra-external-checks"'),
+        write=('node_prefix "$for"', _RUNNERS),
         read=(_NODES, _SERVICES),
         excess="change or remove any node whose name begins with $for",
         file="the agent's configuration",
@@ -85,8 +88,8 @@ PROGRAMS: Final[Mapping[str, Program]] = {
     "nomad": Program(
         parameters={},
         write=(_SERVICES,),
-        read=(_NODES, _AGENTS),
-        excess=f"register or remove any service; {_READ_AGENTS}",
+        read=(_NODES, _AGENTS, _RUNNERS),
+        excess=f"register or remove any service but rostra-external-checks; {_READ_AGENTS}",
         file="nomad.hcl",
         settings="""
             consul {
@@ -112,7 +115,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
               register_service: true""",
     ),
     "prometheus": Program(
-        parameters={},
+        parameters={"for": Parameter("the datacenter")},
         write=(),
         read=(_SERVICES, _NODES, _AGENTS),  # It asks its agent for the name of the datacenter.
         excess=_READ_AGENTS,
@@ -124,8 +127,8 @@ PROGRAMS: Final[Mapping[str, Program]] = {
                   - {server: "$address", token: "TOKEN", tags: [metrics]}""",
     ),
     "rabbitmq": Program(
-        parameters={"for": Parameter("the service", "rabbitmq")},
-        write=('service "$for"', 'key_prefix "rabbitmq/"', _SESSIONS),
+        parameters={"for": Parameter("the service", "rabbitmq"), "prefix": Parameter("the lock_prefix", "rabbitmq", is_path=True)},
+        write=('service "$for"', 'key_prefix "$prefix/"', _SESSIONS),
         read=(_NODES,),
         excess=_RELEASE_LOCKS,
         file="rabbitmq.conf",
@@ -151,8 +154,8 @@ PROGRAMS: Final[Mapping[str, Program]] = {
                 watch: true""",
     ),
     "vault": Program(
-        parameters={},
-        write=('service "vault"', 'key_prefix "vault/"', _SESSIONS),
+        parameters={"prefix": Parameter("the path, which also names the service", "vault", is_path=True)},
+        write=('service "$label"', 'key_prefix "$prefix/"', _SESSIONS),
         read=(_AGENTS,),
         excess=f"{_RELEASE_LOCKS}; {_READ_AGENTS}",
         file="vault.hcl",
@@ -162,17 +165,54 @@ PROGRAMS: Final[Mapping[str, Program]] = {
     ),
 }
 
+_WITH_FLAG: Final[Mapping[tuple[str, str], Program]] = {
+    ("prometheus", "for"): PROGRAMS["prometheus"]._replace(
+        read=(_SERVICES, _NODES),
+        excess="read the services that it does not scrape, in every datacenter",
+        settings=PROGRAMS["prometheus"].settings.replace("tags:", 'datacenter: "$for", tags:'),
+    ),
+    ("rabbitmq", "prefix"): PROGRAMS["rabbitmq"]._replace(
+        settings=dedent(PROGRAMS["rabbitmq"].settings) + "\ncluster_formation.consul.lock_prefix = $prefix"
+    ),
+    ("vault", "prefix"): PROGRAMS["vault"]._replace(
+        settings="""
+            storage "consul"              { address = "$address", token = "TOKEN", path = "$prefix/" }
+            service_registration "consul" { address = "$address", token = "TOKEN", service = "$label" }""",
+    ),
+}
+"""What replaces a program if this optional flag is given."""
 
-def recipe_of(name: str, flags: Mapping[str, str], agent: Agent) -> Recipe:
+_WIDE_TERRAFORM: Final = _TERRAFORM._replace(
+    parameters={"for": _TERRAFORM.parameters["for"]._replace(keeps_last_slash=False)},
+    write=('key "$for"', 'key_prefix "$for/"', 'key_prefix "$for-env:"', _SESSIONS),
+    excess=f"read and delete every state below $for/; {_RELEASE_LOCKS}",
+)
+_WIDE: Final[Mapping[str, Program]] = {
+    "nomad": PROGRAMS["nomad"]._replace(
+        read=(_NODES, _AGENTS), excess=f"register or remove any service, and so switch off external checks; {_READ_AGENTS}"
+    ),
+    "opentofu": _WIDE_TERRAFORM,
+    "terraform": _WIDE_TERRAFORM,
+}
+"""The programs to which version 0.5 gave more. Their rules must stay as they are: stored policies are compared with them."""
+
+
+def recipe_of(name: str, flags: Mapping[str, str], agent: Agent, *, is_wide: bool = False) -> Recipe:
     """Fills in a program's texts. ``flags`` has ``for`` and ``prefix`` if they were given. Raises ``BadRequest``."""
-    program = PROGRAMS[name]
+    program = _WIDE[name] if is_wide and name in _WIDE else PROGRAMS[name]
     for flag in flags:
+        program = _WITH_FLAG.get((name, flag), program)
         if flag not in program.parameters:
             raise BadRequest(f"-program {name} takes no -{flag}", field=flag)
     if (agent.is_tls or agent.socket_path) and {"address", "host"} & {*Template(program.settings).get_identifiers()}:
         raise BadRequest(f"-addr: the settings for {name} need the HTTP port on its own machine, such as {LOCAL_AGENT}", field="addr")
-    values = {flag: _checked(name, flag, each, flags.get(flag, each.default)) for flag, each in program.parameters.items()}
-    values["label"] = re.sub("[._]", "-", values.get("for", "").lower())
+    values = {
+        flag: _checked(name, flag, each, flags.get(flag, each.default))
+        for flag, each in program.parameters.items()
+        if flag in flags or each.default or (name, flag) not in _WITH_FLAG
+    }
+    values["label"] = re.sub("[._/]", "-", values.get("for", values.get("prefix", "")).lower())
+    values["folder"] = values.get("for", "").rstrip("/")
     values |= {"address": agent.url.partition("://")[2], "host": agent.host, "port": str(agent.port)}
     levels = {"write": program.write, "read": program.read}
     rules = "".join(f'{resource} {{ policy = "{level}" }}\n' for level, resources in levels.items() for resource in resources)
@@ -192,6 +232,7 @@ def listing() -> str:
 
 
 def _checked(name: str, flag: str, parameter: Parameter, value: str) -> str:
+    ending = "/" if parameter.keeps_last_slash and value.endswith("/") else ""
     if parameter.is_path:
         value = value.strip("/")  # Patroni's namespace is written "/service/", but no key begins with a slash.
     if not value:
@@ -199,4 +240,4 @@ def _checked(name: str, flag: str, parameter: Parameter, value: str) -> str:
     if len(value) > _VALUE_MAX or not _VALUE.fullmatch(value) or ("/" in value and not parameter.is_path):
         signs = ". - _ /" if parameter.is_path else ". - _"
         raise BadRequest(f"-{flag}: {parameter.meaning} may have at most {_VALUE_MAX} letters, digits and {signs}", field=flag)
-    return value
+    return value + ending

@@ -27,7 +27,7 @@ class Metrics(BaseHTTPRequestHandler):
 def test_prometheus_finds_and_scrapes_what_is_registered() -> None:
     with cluster_of_init() as cluster, Prometheus() as prometheus, ThreadingHTTPServer(("", 8008), Metrics) as exporter:
         threading.Thread(target=exporter.serve_forever, daemon=True).start()
-        api, grant = cluster.client.api, cluster.grant("prometheus")
+        api, grant = cluster.client.api, cluster.grant("prometheus", "-for=dc1")
         for service in (
             {"Name": "web", "Address": "127.0.0.2", "Port": 8008, "Tags": ["metrics"], "Meta": {"team": "a"}},
             {"Name": "shop", "Address": "127.0.0.3", "Port": 5432},

@@ -32,6 +32,15 @@ def test_opentofu_keeps_a_large_state_and_workspaces_over_https() -> None:
             tofu(words)
 
 
+@isolated
+def test_opentofu_keeps_a_state_whose_path_ends_with_a_slash() -> None:
+    with cluster_of_init() as cluster:
+        tofu = project(BINARIES / "tofu", cluster.grant("opentofu", "-for=state/app/"), LARGE)
+        for words in ("init", "apply -auto-approve", "plan -detailed-exitcode"):
+            tofu(words)
+        assert cluster.client.api.get("/v1/kv/state/?keys").json()[0] == "state/app/"
+
+
 @needs_terraform
 @isolated
 def test_terraform_registers_a_node_without_an_agent_by_the_guide() -> None:

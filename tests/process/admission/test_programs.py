@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
+
+from rostra.cli.programs import PROGRAMS
+from rostra.common.model.runners import RUNNER_SERVICE
 
 from .granted import SecureCluster, secure_cluster
 
@@ -41,3 +45,42 @@ def test_a_second_grant_shares_the_policy_and_a_failed_one_changes_nothing(clust
     ):
         assert words in cluster.client.run("grant", *line.split(), "-program=rabbitmq").stderr
         assert records() == before, line
+
+
+def statuses(cluster: SecureCluster, token: str, key: str) -> set[int]:
+    ask = cluster.client.api.ask
+    return {ask(method, f"/v1/kv/{key}", None, headers={"X-Consul-Token": token}).status_code for method in ("PUT", "GET", "DELETE")}
+
+
+def test_no_token_reaches_the_keys_of_a_neighbour_or_the_name_of_the_runners(cluster: SecureCluster) -> None:
+    keys = {
+        "terraform -for=state/prod": ["state/prod", "state/prod/.lockinfo", "state/prod/tfstate.1/0", "state/prod-env:a"],
+        "opentofu -for=state/prod/database/": ["state/prod/database/", "state/prod/database/.lock"],
+        "patroni -for=shop": ["service/shop/leader"],
+        "vault": ["vault/core/lock"],
+        "vault -prefix=vault-eu/": ["vault-eu/core/lock"],
+        "rabbitmq": ["rabbitmq/default/startup_lock"],
+        "rabbitmq -prefix=rabbitmq2": ["rabbitmq2/default/startup_lock"],
+        "nomad": [],
+        "prometheus -for=dc1": [],
+        "traefik": [],
+        "external-checks -for=ext-": [],
+    }
+    assert {line.split()[0] for line in keys} == set(PROGRAMS)
+    for number, (line, own) in enumerate(keys.items()):
+        token = cluster.grant(*line.split(), name=f"neighbour{number}").token
+        for key in (key for each in keys.values() for key in each):
+            assert statuses(cluster, token, key) == {200 if key in own else 403}, (line, key)
+        ask = partial(cluster.client.api.ask, headers={"X-Consul-Token": token})
+        assert ask("GET", "/v1/agent/self").is_success == line.startswith(("nomad", "vault")), line
+        assert ask("PUT", "/v1/agent/service/register", {"Name": RUNNER_SERVICE}).is_success == line.startswith("external"), line
+
+
+def test_the_rules_of_version_5_are_granted_again_and_say_what_they_open(cluster: SecureCluster) -> None:
+    resources = ('key "old"', 'key_prefix "old/"', 'key_prefix "old-env:"', 'session_prefix ""')
+    rules = "".join(f'{each} {{ policy = "write" }}\n' for each in resources)
+    assert cluster.client.api.ask("PUT", "/v1/acl/policy", {"Name": "program-terraform-old", "Rules": rules}).is_success
+    printed = cluster.client.cli("grant", "old", "-program=terraform", "-for=old/")
+    assert "every state below old/" in printed
+    assert 'path = "old"' in printed
+    assert statuses(cluster, cluster.grant("terraform", "-for=old", "-wide", name="wide").token, "old/database") == {200}

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.common.model.catalog import ServiceInstance
-from rostra.common.model.runners import RUNNER_SERVICE, passing_runners
+from rostra.common.model.runners import RUNNER_SERVICE, is_runner, passing_runners
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, forbidden
 
 
 def of_runners(runners: Sequence[ServiceInstance], *, sees_all: bool) -> Verdict | None:
     """None if no runner is visible."""
+    runners = list(filter(is_runner, runners))
     if not runners:
         return None
     if not sees_all:

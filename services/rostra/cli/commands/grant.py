@@ -102,12 +102,15 @@ def _parser() -> Parser:
     parser.value("program", 'Has the rights of this program. "list" shows the programs and their flags.', metavar="name",
                  choices=(*PROGRAMS, "list"))  # fmt: skip
     parser.value("for", "With -program: what the program owns, such as Patroni's scope or the path of Terraform's state.", default=None)
-    parser.value("prefix", 'With -program patroni: its namespace, instead of "service".', default=None, metavar="path")
+    parser.value("prefix", "With -program: Patroni's namespace, Vault's path or RabbitMQ's lock_prefix.", default=None, metavar="path")
+    parser.switch("wide", "With -program: the wider rules that version 0.5 gave to Nomad, Terraform and OpenTofu.")
     parser.switch("dry-run", "With -program: prints the program's rules, and creates nothing.")
     return parser
 
 
 def _grant_to_person(name: str, options: Namespace) -> None:
+    if options.wide:
+        raise BadRequest("-wide needs -program", field="wide")
     if stray := "dry-run" if options.dry_run else next(iter(_parameters(options)), ""):
         raise BadRequest(f"-{stray} needs -program", field=stray)
     if not re.fullmatch(r"\w[\w.@+-]{0,63}", name):
@@ -132,7 +135,7 @@ def _grant_to_program(name: str, options: Namespace) -> None:
     if (name or not options.dry_run) and not re.fullmatch(r"\w[\w-]{0,63}", name, re.ASCII):
         raise BadRequest("Give a NAME for the token and its policy: at most 64 letters, digits and inner - _", field="NAME")
     agent = _checked(options.addr or LOCAL_AGENT)
-    recipe = recipe_of(options.program, _parameters(options), agent)
+    recipe = recipe_of(options.program, _parameters(options), agent, is_wide=options.wide)
     if options.dry_run:
         print_line(f"{recipe.rules}# Can also {recipe.excess}.")
         return
@@ -146,9 +149,12 @@ def _grant_to_program(name: str, options: Namespace) -> None:
             created = policies.create({"Name": policy, "Description": "Created by rostra grant -program", "Rules": recipe.rules})
             rollback.callback(policies.delete, created["ID"])
         elif rules != recipe.rules:
-            raise Conflict(
-                f"The policy {policy} exists with other rules. Choose another NAME, or see them: rostra acl policy read -name {policy}"
-            )
+            recipe = recipe_of(options.program, _parameters(options), agent, is_wide=True)
+            if rules != recipe.rules:
+                raise Conflict(
+                    f"The policy {policy} exists with other rules. Choose another NAME, or see them: rostra acl policy read -name {policy}"
+                )
+            complain(f"Warning: the policy {policy} keeps the wider rules of version 0.5. For narrower ones, choose another NAME")
         facts = _issue(api, _wish(name, [policy, *options.policy], options), name, way, path)
         rollback.pop_all()
     print_line(f"Wrote {path}. It is a secret.")

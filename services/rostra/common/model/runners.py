@@ -30,10 +30,15 @@ def group_of(node: Node) -> str:
     return node.meta.get("external-group", "")
 
 
+def is_runner(instance: ServiceInstance) -> bool:
+    """Whether it has the exact name. The catalog ignores the case of names, but the rules that reserve this one do not."""
+    return instance.service.name == RUNNER_SERVICE
+
+
 def passing_runners(instances: Iterable[ServiceInstance]) -> Groups:
     """A group that has runners, of which none passes, has an empty list."""
     groups: Groups = {}
-    for instance in instances:
+    for instance in filter(is_runner, instances):
         names = groups.setdefault(instance.service.tags[0] if instance.service.tags else "", [])
         if instance.status is HealthStatus.PASSING:
             names.append(instance.node.name)
