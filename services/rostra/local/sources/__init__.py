@@ -8,6 +8,5 @@
                       ``container_references`` chooses the provider that ``NAME@docker`` means
 ``container_clashes`` compares names and routes with those of all other containers in the catalog
 ``container_reach``   finds the instances of containers at whose address nothing listens
-
-``container_pools`` adds those of Traefik's services that depend on other containers.
+``container_pools``   adds those of Traefik's services that depend on other containers
 """
