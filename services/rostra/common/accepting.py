@@ -20,6 +20,8 @@ from typing import Final
 
 from prometheus_client import Counter
 
+from rostra.connecting.keepalive import keep_alive
+
 log = logging.getLogger("rostra.agent")
 
 SHARES: Final = {"http": 0.65, "dns": 0.70}
@@ -71,6 +73,7 @@ class Listener:
         self._beginning: dict[asyncio.Task[None], socket.socket | None] = {}
         """Connections that the protocol does not have yet, each with its socket until the event loop takes that."""
         self._loop = asyncio.get_running_loop()
+        keep_alive(listener)
         listener.listen(BACKLOG)
         self._listen()
 

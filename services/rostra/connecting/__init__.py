@@ -4,4 +4,5 @@ needs only the standard library. docs/design/connecting.md gives the reasons.
 ``rules``     the order and the pace of the attempts, and which failure is reported
 ``streams``   the race with asyncio
 ``blocking``  the race without asyncio, whose import would slow down every command
+``keepalive`` the probes of a quiet connection
 """

@@ -8,6 +8,7 @@ import socket
 import time
 from contextlib import suppress
 
+from rostra.connecting.keepalive import keep_alive
 from rostra.connecting.rules import NEXT_ADDRESS_S, in_order, reported
 
 
@@ -22,6 +23,7 @@ def open_socket(host: str, port: int, timeout_s: float | None) -> socket.socket:
         finally:
             for key in attempts.get_map().values():
                 key.data.close()
+    keep_alive(connection)
     connection.settimeout(timeout_s)
     return connection
 

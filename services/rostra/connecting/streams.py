@@ -9,6 +9,7 @@ from ipaddress import ip_address
 from ssl import SSLError
 from typing import Any
 
+from rostra.connecting.keepalive import keep_alive
 from rostra.connecting.rules import NEXT_ADDRESS_S, in_order, reported
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -25,7 +26,7 @@ async def race(addresses: Sequence[str], connect: Callable[[str], Awaitable[Stre
     """Returns the first connection that succeeds, and closes the others. Raises a ``failure`` when all addresses have failed with one.
     Any other error is raised at once. So is an ``SSLError``: a silent address must not turn a wrong certificate into a timeout."""
     if len(addresses) == 1:
-        return await connect(addresses[0])
+        return _kept_alive(await connect(addresses[0]))
     waiting = list(reversed(addresses))
     attempts: list[asyncio.Future[Streams]] = []
     failures: list[BaseException] = []
@@ -37,7 +38,7 @@ async def race(addresses: Sequence[str], connect: Callable[[str], Awaitable[Stre
             for attempt in [each for each in attempts if each.done()]:
                 attempts.remove(attempt)
                 if (error := attempt.exception()) is None:
-                    return attempt.result()
+                    return _kept_alive(attempt.result())
                 if isinstance(error, SSLError) or not isinstance(error, failure):
                     raise error
                 failures.append(error)
@@ -46,6 +47,13 @@ async def race(addresses: Sequence[str], connect: Callable[[str], Awaitable[Stre
             attempt.add_done_callback(_hang_up)
             attempt.cancel()
     raise reported(failures)
+
+
+def _kept_alive(streams: Streams) -> Streams:
+    transport = streams[1].transport
+    if not transport.is_closing() and (connection := transport.get_extra_info("socket")) is not None:
+        keep_alive(connection)
+    return streams
 
 
 async def _addresses(host: str) -> list[str]:

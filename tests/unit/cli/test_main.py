@@ -171,7 +171,7 @@ SHARED = """
 rostra rostra.version rostra.errors rostra.hidden rostra.common rostra.common.terminal rostra.common.text_files
 rostra.cli rostra.cli.entry rostra.cli.main rostra.cli.exits rostra.cli.flags rostra.cli.output rostra.cli.commands
 rostra.cli.http_api rostra.cli.http_wire rostra.client rostra.client.errors rostra.client.settings
-rostra.connecting rostra.connecting.blocking rostra.connecting.rules
+rostra.connecting rostra.connecting.blocking rostra.connecting.keepalive rostra.connecting.rules
 """
 STANDARD = "__future__, binascii, collections.abc, contextlib, errno, gc, importlib, json, os, re, socket"
 

@@ -14,6 +14,7 @@ from rostra.common.rpc.status import MAX_OWN_TEXT_BYTES, OWN_USER_AGENT
 from rostra.common.rpc.targets import to_grpc
 from rostra.common.tracing.steps import STEP
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, parts
+from rostra.connecting.keepalive import QUIET_S
 from rostra.errors import BadRequest
 
 OPTIONS: Final = (
@@ -32,6 +33,9 @@ OPTIONS: Final = (
     ("grpc.keepalive_timeout_ms", 10_000),
     ("grpc.http2.ping_timeout_ms", 10_000),
     ("grpc.http2.max_pings_without_data", 0),
+    # A connection without calls is closed, because etcd and rostra 0.5 permit no pings on it. gRPC looks once in this time whether there
+    # was a call, so it closes the connection within twice this time. The next call connects again.
+    ("grpc.client_idle_timeout_ms", QUIET_S * 1000 // 2),
     ("grpc.enable_http_proxy", 0),
     # Each channel has its own connection, so that a failed one does not delay another channel.
     ("grpc.use_local_subchannel_pool", 1),

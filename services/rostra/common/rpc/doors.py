@@ -24,6 +24,7 @@ from rostra.common.rpc.health import Readiness, health_handlers
 from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
 from rostra.common.rpc.reflection import reflection_handlers
 from rostra.common.rpc.targets import only_its_family, to_grpc
+from rostra.connecting.keepalive import ANSWER_S, QUIET_S
 from rostra.errors import AddressTaken, RostraError
 
 log = logging.getLogger("rostra.rpc")
@@ -40,8 +41,10 @@ _OPTIONS: Final = (
     # 40 s.
     ("grpc.http2.min_ping_interval_without_data_ms", 5000),
     ("grpc.http2.max_pings_without_data", 0),  # by default gRPC sends only two
+    # Other programs and rostra 0.5 keep connections without calls. Every client permits the pings of a server.
+    ("grpc.keepalive_permit_without_calls", 1),
 )
-KEEPALIVE_S: Final = (30.0, 60.0)
+KEEPALIVE_S: Final = (QUIET_S, ANSWER_S)
 """The time between pings, and the time for an answer. The streams of a client that has vanished without a word end after their sum; by
 gRPC's default, after two hours."""
 

@@ -1,0 +1,28 @@
+"""Probes quiet TCP connections, so that firewalls remember them and dead ones end (docs/design/connecting.md#idle-connections)."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+
+QUIET_S = 30
+"""The longest silence on any connection. Then it is probed, or it has been closed. The settings of gRPC derive from this time too."""
+ANSWER_S = 60
+"""A connection ends when its probes have had no answer for this time."""
+REPEAT_S = 5
+"""Time between probes that get no answer."""
+
+
+def keep_alive(connection: socket.socket) -> None:
+    """Lets the system probe a connection, or all that a listener accepts. Skips each option that the system or the socket lacks."""
+    first_probe = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE"  # the name on macOS
+    options = (
+        (socket.SOL_SOCKET, "SO_KEEPALIVE", 1),
+        (socket.IPPROTO_TCP, first_probe, QUIET_S),
+        (socket.IPPROTO_TCP, "TCP_KEEPINTVL", REPEAT_S),
+        (socket.IPPROTO_TCP, "TCP_KEEPCNT", ANSWER_S // REPEAT_S),
+    )
+    for level, name, value in options:
+        if hasattr(socket, name):
+            with suppress(OSError):
+                connection.setsockopt(level, getattr(socket, name), value)
