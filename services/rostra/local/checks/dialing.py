@@ -20,8 +20,6 @@ from rostra.common.model.addresses import host_port
 from rostra.connecting.rules import in_order
 from rostra.connecting.streams import Streams, race
 
-MAX_LOOKUPS: Final = 64
-"""Most threads for name look-ups. Further look-ups wait only while all of them hang."""
 SERVICE_PORTS: Final = {"domain": 53, "ftp": 21, "http": 80, "https": 443, "imap": 143, "imaps": 993, "ldap": 389, "smtp": 25, "ssh": 22}
 """Port names that work without /etc/services, which small images lack (IANA's registry)."""
 
@@ -56,7 +54,6 @@ class Dialer(Struct):
     permits: Callable[[str], bool] | None = None
     """Judges the IP address of each connection, for checks of external nodes. None: all are permitted."""
     _lookups: dict[str, asyncio.Future[list[str]]] = field(default_factory=dict)
-    _slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_LOOKUPS))
     _contexts: dict[tuple[Tls, bool], ssl.SSLContext] = field(default_factory=dict)
 
     @property
@@ -122,7 +119,8 @@ class Dialer(Struct):
         return context
 
     async def _look_up(self, host: str) -> list[str]:
-        """Looks up a name. Concurrent calls for one name share one look-up, so that a name that hangs blocks only one thread."""
+        """Looks up a name. Concurrent calls for one name share one look-up, so that a name that hangs blocks only one thread. The
+        threads have no common limit, because the names of one silent zone would use it up."""
         future = self._lookups.get(host)
         if future is None:
             future = self._lookups[host] = asyncio.ensure_future(self._ask_system(host))
@@ -166,10 +164,12 @@ class Dialer(Struct):
             except RuntimeError:
                 return  # the loop was closed in the meantime
 
-        async with self._slots:
+        try:
             # getaddrinfo cannot be cancelled. A daemon thread does not delay the end of the process.
             threading.Thread(target=ask, name=f"look-up of {host}", daemon=True).start()
-            return await answer
+        except RuntimeError:
+            raise DialError(f"dial tcp: lookup {host}: the system allows the agent no further thread") from None
+        return await answer
 
 
 def _is_valid_for(certificate: Mapping[str, Any], name: str) -> bool:

@@ -117,6 +117,35 @@ async def test_a_name_that_is_none_is_critical(monkeypatch: pytest.MonkeyPatch) 
     assert (await tcp(f"{'x' * 300}.example:80")).status is CRITICAL
 
 
+async def test_a_zone_that_hangs_delays_no_other_name(monkeypatch):
+    real, release = socket.getaddrinfo, threading.Event()
+
+    def slow(host, *rest, **more):
+        if host.endswith(".silent.example"):
+            release.wait(60.0)
+        return real("127.0.0.1", *rest, **more)
+
+    monkeypatch.setattr(socket, "getaddrinfo", slow)
+    dialer = Dialer()
+    hanging = [asyncio.create_task(dialer.addresses(f"db{number}.silent.example")) for number in range(150)]
+    try:
+        await asyncio.sleep(0)
+        assert await dialer.addresses("quick.example") == ["127.0.0.1"]
+        assert not any(task.done() for task in hanging)
+    finally:
+        release.set()
+        await asyncio.gather(*hanging)
+
+
+async def test_a_look_up_that_gets_no_thread_says_so(monkeypatch):
+    def refuse(_):
+        raise RuntimeError("can't start new thread")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(threading.Thread, "start", refuse)
+        assert await tcp("localhost:80") == Outcome(CRITICAL, "dial tcp: lookup localhost: the system allows the agent no further thread")
+
+
 async def test_a_name_that_hangs_delays_nothing_but_itself(monkeypatch: pytest.MonkeyPatch) -> None:
     real, release, asked = socket.getaddrinfo, threading.Event(), list[str]()
 
