@@ -13,7 +13,7 @@ from rostra.common.role_clients.queries import Asker, QueryClient
 from rostra.common.rpc.caller import acting_for
 from rostra.dns.core.found_queries import FoundQuery
 from rostra.dns.core.settings import DnsSettings
-from rostra.errors import BadRequest, Busy, NotFound, RostraError, Timeout
+from rostra.errors import BadRequest, NotFound, RostraError, Timeout
 
 TIMEOUT_S: Final = 4.0
 """Resolvers wait 5 s."""
@@ -22,33 +22,25 @@ EXECUTION_S: Final = 3.5
 
 
 class QueryRunner:
-    """Questions for queries may take half of the places for questions that wait, so that a slow catalog does not hold up other questions.
-    Questions of one client that wait for the same query share an execution, if answers may be stale."""
+    """Executes queries. Questions of one client that wait for the same query share an execution, if answers may be stale."""
 
     def __init__(self, queries: QueryClient, node: str, token: Callable[[], str] = lambda: "") -> None:
         """``node`` is that of the agent. ``token`` returns the token that questions act for."""
         self._queries = queries
         self._node = node
         self._token = token
-        self._waiting = 0
         self._running: dict[tuple[str, str, str], asyncio.Future[FoundQuery | None]] = {}
 
     async def run(self, query: str, client: str, settings: DnsSettings, *, may_be_stale: bool) -> FoundQuery | None:
         """Returns what a query of the settings' datacenter found; None if there is no such query. ``client`` is the address that asks.
         Without ``may_be_stale``, the catalog is as fresh as its leader. Raises ``RostraError``."""
-        if self._waiting >= settings.max_pending // 2:
-            raise Busy("too many prepared queries are running")
         key = (settings.datacenter, query, client)
         running = self._running.get(key) if may_be_stale else None
-        self._waiting += 1
-        try:
-            if running is not None:
-                await asyncio.wait((running,))
-                if not running.cancelled():
-                    return running.result()
-            return await self._lead(key, may_be_stale)
-        finally:
-            self._waiting -= 1
+        if running is not None:
+            await asyncio.wait((running,))
+            if not running.cancelled():
+                return running.result()
+        return await self._lead(key, may_be_stale)
 
     async def _lead(self, key: tuple[str, str, str], may_be_stale: bool) -> FoundQuery | None:
         """Executes the query, also for the questions that come until it is done."""

@@ -8,6 +8,7 @@ from typing import Protocol
 from rostra.dns.core.answer import Answer
 from rostra.dns.core.core import OutsideName
 from rostra.dns.core.settings import DnsSettings
+from rostra.dns.shares import Shares
 
 
 class Recursion(Protocol):
@@ -17,7 +18,7 @@ class Recursion(Protocol):
         """Whether the client at the address ``client`` may use the recursors."""
         ...
 
-    async def complete(self, outside: OutsideName) -> Answer:
+    async def complete(self, outside: OutsideName, shares: Shares) -> Answer:
         """Resolves the name. Returns the records that were already known, then those that were found."""
         ...
 
@@ -28,7 +29,7 @@ class NoRecursion:
     def serves(self, client: str) -> bool:
         return False
 
-    async def complete(self, outside: OutsideName) -> Answer:
+    async def complete(self, outside: OutsideName, shares: Shares) -> Answer:
         return outside.answer
 
 

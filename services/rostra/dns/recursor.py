@@ -24,12 +24,14 @@ import dns.rcode
 import dns.rdatatype
 import dns.rrset
 
+from rostra.common.model.addresses import host_port
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError
 from rostra.dns.core.core import OutsideName
 from rostra.dns.core.records import Record
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import AD, CD, UDP_SIZE, Rcode, pack_name
-from rostra.errors import ConfigError
+from rostra.dns.shares import Shares
+from rostra.errors import Busy, ConfigError
 
 DNS_PORT: Final = 53
 _PAYLOAD: Final = 1232
@@ -62,10 +64,14 @@ class Recursor:
             allowed = self._allowed[client] = any(mapped in network for network in self._settings.allow_recursion)
         return allowed
 
-    async def complete(self, outside: OutsideName) -> Answer:
-        """Returns the records that are already known, then the answer of the first recursor that responds. A negative answer counts too."""
+    async def complete(self, outside: OutsideName, shares: Shares) -> Answer:
+        """Returns the records that are already known, then the answer of the first recursor that responds. A negative answer counts too.
+        Skips a recursor that has its share of the waiting questions."""
         for server in self._shuffled():
-            with contextlib.suppress(dns.exception.DNSException, OSError, EOFError):
+            with (
+                contextlib.suppress(Busy, dns.exception.DNSException, OSError, EOFError),
+                shares.waiting_for(f"recursor {host_port(*server)}", self._settings.max_pending),
+            ):
                 response = await self._ask(server, outside)
                 if response.rcode() in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
                     return _merged(outside, response)

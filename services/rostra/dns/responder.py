@@ -28,6 +28,7 @@ from rostra.dns.freshness import Freshness
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.rate_limit import RateLimit
 from rostra.dns.recursion import Recursion
+from rostra.dns.shares import Shares
 from rostra.errors import Busy, NotReady, RostraError
 from rostra.views.reader import Reader, Reading
 from rostra.views.view import View
@@ -70,9 +71,12 @@ class Responder:
         recursion: Recursion,
         responder_for: Callable[[str], Responder] | None = None,
         queries: QueryRunner | None = None,
+        home: Responder | None = None,
     ) -> None:
         """``responder_for`` returns the responder of another datacenter, or raises ``NoPath``. Without ``queries``, names of prepared
-        queries do not exist."""
+        queries do not exist. The responder of another datacenter gets that of the agent's own as ``home``."""
+        self._is_remote = home is not None
+        self._shares: Shares = Shares() if home is None else home._shares
         self._queries = queries
         self._responder_for = responder_for
         self.tasks: asyncio.TaskGroup | None = None
@@ -201,7 +205,7 @@ class Responder:
                     outcome = self._respond(message, transport, self._with(here), client, found=found)
                 case MissingView():
                     try:
-                        views = await self.read(outcome.topics)
+                        views = await self._read_within_share(outcome.topics)
                         if outcome.render is not None:
                             await render(views, outcome.render)
                         here.update(zip(outcome.topics, views, strict=True))
@@ -211,19 +215,26 @@ class Responder:
                 case OtherDatacenter():
                     return await self._forward(outcome.datacenter, message, transport, client)
                 case OutsideName():
-                    answer = await self._recursion.complete(outcome)
+                    answer = await self._recursion.complete(outcome, self._shares)
                     return self.core.complete(outcome, answer, transport)
                 case _:
                     return outcome
         reason = ExtendedError(ErrorCode.NOT_READY, "the catalog changes faster than it can be read")
         return self._fail(message, transport, reason, client)
 
+    async def _read_within_share(self, topics: Sequence[Topic]) -> Sequence[View]:
+        if not self._is_remote:
+            return await self.read(topics)
+        with self._shares.waiting_for(f"datacenter {self.settings.datacenter}", self.settings.max_pending):
+            return await self.read(topics)
+
     async def _run(self, query: str, client: str) -> FoundQuery | None:
         """Executes a query. As for views, the catalog must have caught up once, so that no existing name is denied."""
         if self._queries is None:
             return None
         self.freshness.update()
-        return await self._queries.run(query, client, self.settings, may_be_stale=self.freshness.answers_at_once)
+        with self._shares.waiting_for(f"prepared queries of {self.settings.datacenter}", self.settings.max_pending):
+            return await self._queries.run(query, client, self.settings, may_be_stale=self.freshness.answers_at_once)
 
     async def _forward(self, datacenter: str, message: bytes, transport: Transport, client: str) -> bytes | None:
         assert self._responder_for is not None, "a core that knows other datacenters needs their responders"

@@ -140,7 +140,8 @@ class DnsRole:
         found = self._responders.get(datacenter)
         if found is None or found[0] is not reader:
             settings = replace(self._settings, datacenter=datacenter)
-            responder = Responder(Core(settings, self._source), reader, make_recursion(settings, self._source), queries=self._queries)
+            core, recursion = Core(settings, self._source), make_recursion(settings, self._source)
+            responder = Responder(core, reader, recursion, queries=self._queries, home=self._responder)
             found = self._responders[datacenter] = (reader, responder)
         return found[1]
 

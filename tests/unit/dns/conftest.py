@@ -34,8 +34,8 @@ Start = Callable[..., "asyncio.Future[Running]"]
 
 
 @asynccontextmanager
-async def running(catalog: Catalog, settings: DnsSettings) -> AsyncIterator[Running]:
-    role = DnsRole(catalog, settings, source=random.Random(1))
+async def running(catalog: Catalog, settings: DnsSettings, **options: object) -> AsyncIterator[Running]:
+    role = DnsRole(catalog, settings, source=random.Random(1), **options)
     await role.start()
     task = asyncio.create_task(role.run())
     await asyncio.sleep(0)

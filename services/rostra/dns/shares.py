@@ -1,0 +1,48 @@
+"""Divides the places for waiting questions among third parties: each recursor, each other datacenter, and prepared queries.
+
+A party gets a further place only while it holds fewer than all parties leave free. So one party that hangs takes half of the places, two
+take a third each, and the rest stays for the names of this datacenter and for the parties that answer.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from rostra.errors import Busy
+
+WARNING_INTERVAL_S: Final = 60.0
+
+_log = logging.getLogger("rostra.dns")
+
+
+class Shares:
+    """The places that third parties hold. The responders of all datacenters use the same object, also after a reload."""
+
+    def __init__(self) -> None:
+        self._held: Counter[str] = Counter()
+        self._warned_at: dict[str, float] = {}
+
+    @contextmanager
+    def waiting_for(self, party: str, places: int) -> Iterator[None]:
+        """Holds one of ``places`` for a question. Raises ``Busy`` if the party has its share already, and logs that once a minute."""
+        if self._held[party] >= places - self._held.total():
+            self._warn(party)
+            raise Busy(f"too many questions are waiting for {party}")
+        self._held[party] += 1
+        try:
+            yield
+        finally:
+            self._held[party] -= 1
+
+    def _warn(self, party: str) -> None:
+        now = time.monotonic()
+        if now - self._warned_at.get(party, -math.inf) >= WARNING_INTERVAL_S:
+            self._warned_at[party] = now
+            facts = {"waiting_for": party, "questions": self._held[party], "limit": "a share of dns_config.max_pending"}
+            _log.warning("too many DNS questions are waiting, so further ones are not passed on", extra=facts)
