@@ -19,6 +19,7 @@ import asyncio
 import logging
 import socket
 import sys
+import traceback
 import uuid
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
@@ -42,12 +43,14 @@ from rostra.agent.signals import hold_signals, ignore_signals, on_signals
 from rostra.agent.supervision import Manager, SupervisionPart
 from rostra.agent.vitals import Vitals
 from rostra.agent.workers import end_with_parent
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.process_limits import set_agent_limits, shared_opener
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.wake_ups import take_all_wake_ups
 from rostra.common.shared_folder import is_in_consuls
 from rostra.common.telemetry import logs
+from rostra.common.telemetry.log_queue import QUEUE
 from rostra.common.telemetry.report import log_metrics
 from rostra.common.tracing.export import exporting
 from rostra.errors import ConfigError, RostraError
@@ -68,6 +71,15 @@ def main(argv: Sequence[str], role: str | None) -> int:
 
         print(help_text(role))
         return EXIT_OK
+    with logs.never_waiting():
+        try:
+            return _run(argv, role)
+        except Exception:
+            traceback.print_exc()  # through the queue, so that a full pipe does not keep a failed process alive
+            return EXIT_FAILED
+
+
+def _run(argv: Sequence[str], role: str | None) -> int:
     hold_signals()
     pin_version()
     set_agent_limits()
@@ -124,6 +136,7 @@ def _start_again(argv: Sequence[str], role: str | None, manager: Manager) -> int
     if not manager.listens:
         hold_signals()  # the new program would inherit that they are ignored
         command = [sys.executable, "-P", "-m", "rostra.cli", role or "agent", *argv]
+        QUEUE.flush()
         os.execv(command[0], command)  # noqa: S606
     return EXIT_FAILED
 
@@ -206,7 +219,7 @@ class _Agent:
             tags = gossip if wiring.reaches("gossip") else None
             parts = [*parts, ExpiryWatch(lambda: [*certificates.lifetimes, *(etcd.lifetimes if etcd else ())], tags, settings.roles.run[0])]
         if settings.auto_reload:
-            parts = [FileWatch(lambda: asyncio.to_thread(self._stamps), self._reload_and_log), *parts]
+            parts = [FileWatch(lambda: on_disk(self._stamps), self._reload_and_log), *parts]
         if self._manager.listens:
             # deploy/debian/postinst reads the roles from this text, so that it never restarts a server.
             title = f"{identity.name} in {identity.datacenter}: {', '.join(settings.roles.run)}"
@@ -215,7 +228,7 @@ class _Agent:
         process = Process(parts, doors)
         self._listen_to_signals(control)
         if self._role is None:
-            print(banner(settings, identity), flush=True)
+            logs.show(banner(settings, identity))
         for warning in self._loaded.warnings:
             log.warning("%s", warning)
         certificates.warn()
@@ -318,7 +331,7 @@ class _Agent:
         """Applies all changes or none. The steps that can fail come first. The local role is the last of these, because it writes the
         change to disk."""
         # In a thread, because thousands of definitions take seconds to read.
-        new = await asyncio.to_thread(load, self._argv, dict(os.environ), role=self._role)
+        new = await on_disk(load, self._argv, dict(os.environ), role=self._role)
         for warning in new.warnings:
             if warning not in self._loaded.warnings:
                 log.warning("%s", warning)
@@ -329,7 +342,7 @@ class _Agent:
         of_tokens = [path for path in found.reloadable if path.startswith("acl") and control.prepare_tokens is not None]
         applied = [path for path in found.reloadable if path == "log_level" or path in (*of_local, *of_dns, *of_gateway, *of_tokens)]
         applied += [path for path in found.reloadable if path.startswith((*RATE_KEYS, "telemetry.")) and path not in applied]
-        take_secrets = [prepare() for prepare in self._prepare_secrets]
+        take_secrets = [await on_disk(prepare) for prepare in self._prepare_secrets]
         take_dns = control.prepare_dns(new.settings) if control.prepare_dns is not None and of_dns else None
         take_tokens = control.prepare_tokens(new.settings.acl.tokens) if control.prepare_tokens is not None else None
         if control.reload_local is not None:  # even if the files are unchanged: their definitions replace changes made over the API

@@ -43,6 +43,8 @@ def on_signals(
     import asyncio
     import logging
 
+    from rostra.common.telemetry.log_queue import QUEUE
+
     log = logging.getLogger("rostra.agent")
     loop = asyncio.get_running_loop()
     seen: list[str] = []
@@ -50,6 +52,7 @@ def on_signals(
     def first(name: str, act: Callable[[], Awaitable[None]]) -> None:
         if seen:
             log.warning("second signal: ending at once")
+            QUEUE.flush(within_s=0.2)
             os._exit(1)
         seen.append(name)
         log.info("caught signal", extra={"signal": name})

@@ -9,7 +9,8 @@ from logging.handlers import SysLogHandler
 from typing import Final
 
 from rostra.agent.config.settings import Logs
-from rostra.common.telemetry.logs import LEVELS, JsonFormatter, TextFormatter
+from rostra.common.telemetry.log_queue import Sink
+from rostra.common.telemetry.logs import LEVELS, JsonFormatter, Output, TextFormatter
 
 log = logging.getLogger("rostra.agent")
 
@@ -23,41 +24,28 @@ _SEVERITIES: Final = {
 }
 
 
-class Syslog(logging.Handler):
-    """Sends each line as a datagram. Unlike Python's handler it never waits, because a syslog that hangs would stop the event loop. Lines
-    that syslog does not take are lost there, and counted in the next line that it takes."""
+class Syslog(Sink):
+    """Sends each line as a datagram."""
 
     def __init__(self, path: str, facility: int) -> None:
-        super().__init__()
         self._path = path
         self._facility = facility
-        self._lost = 0
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self._socket.setblocking(False)
 
-    def emit(self, record: logging.LogRecord) -> None:
-        for line in self.format(record).splitlines():
-            try:
-                if self._lost:
-                    self._send(SysLogHandler.LOG_WARNING, f"{self._lost} lines were lost, because syslog did not take them")
-                    self._lost = 0
-                self._send(_SEVERITIES.get(record.levelno, SysLogHandler.LOG_DEBUG), line)
-            except OSError:
-                self._lost += 1
-
-    def _send(self, severity: int, line: str) -> None:
-        message = f"<{self._facility << 3 | severity}>rostra[{os.getpid()}]: {line}".encode(errors="replace")
-        self._socket.sendto(message[:LINE_MAX_BYTES], self._path)
+    def write(self, level: int, lines: bytes) -> None:
+        priority = self._facility << 3 | _SEVERITIES.get(level, SysLogHandler.LOG_DEBUG)
+        for line in lines.splitlines():
+            message = b"<%d>rostra[%d]: %b" % (priority, os.getpid(), line)
+            self._socket.sendto(message[:LINE_MAX_BYTES], self._path)
 
     def close(self) -> None:
         self._socket.close()
-        super().close()
 
 
 def add_syslog(settings: Logs) -> None:
     """Adds syslog to the handlers of the log. A syslog that is not there yet gets the lines from the moment it is."""
     facility = SysLogHandler.facility_names.get(settings.syslog_facility.lower())
-    handler = Syslog(settings.syslog_socket, SysLogHandler.LOG_LOCAL0 if facility is None else facility)
+    handler = Output("syslog", Syslog(settings.syslog_socket, SysLogHandler.LOG_LOCAL0 if facility is None else facility))
     handler.setLevel(LEVELS[settings.level])
     handler.setFormatter(JsonFormatter() if settings.json else TextFormatter())
     logging.getLogger("rostra").addHandler(handler)

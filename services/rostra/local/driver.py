@@ -25,6 +25,7 @@ from rostra.local.checks.kept_results import KeptResults
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import Definitions, LocalState
 from rostra.local.credentials import CredentialRules, OwnTokens
+from rostra.local.late_writes import LateWrites
 from rostra.local.push import Push
 from rostra.local.records import Registered
 from rostra.local.rules import is_script
@@ -65,10 +66,12 @@ class LocalDriver:
         population: Callable[[], int] = lambda: 0,
         tag_file: TagFile | None = None,
         results: KeptResults | None = None,
+        writes: LateWrites | None = None,
     ) -> None:
         self.state = state
         self._ttl_states = ttl_states
         self._results = results or KeptResults(None)
+        self._writes = writes or LateWrites()
         self._wall = wall
         self._changes = Changes(state, store, self._changed)
         self._push = Push(
@@ -141,6 +144,7 @@ class LocalDriver:
         """Changes registrations. When it returns, the change is durable and normally in the catalog (see ``Push.wait_until_synced``). If it
         raises, nothing has changed."""
         await self._push.wait_until_synced(await self._changes.make(make))
+        await self._writes.settle()
 
     async def change_here(self, make: Change) -> None:
         """As ``change``, but does not wait for the catalog."""
@@ -178,6 +182,7 @@ class LocalDriver:
         self._results.forget(check_id)  # it may have been of another type
         self._ttl_states.keep(check_id, check.status, check.output, self._wall() + left_s)
         await self._push.wait_until_synced(self._changed())
+        await self._writes.settle()
         return left_s
 
     async def run(self) -> None:

@@ -436,7 +436,7 @@ class Push:
         for step in steps:
             self._difference.done(step, loop.time(), index)
             self._settle(step.leaves)
-            if isinstance(step.command, Registration) and step.command.service is not None:
+            if not self.synced and isinstance(step.command, Registration) and step.command.service is not None:
                 self._pushed.add(step.command.service.id)
             log.info("synced %s", step.action)
         self._keep_tags()

@@ -23,6 +23,7 @@ from rostra.local.definitions import definitions_from
 from rostra.local.driver import LocalDriver
 from rostra.local.event_servicer import EventServicer
 from rostra.local.events import EventLog, Gossip
+from rostra.local.late_writes import LateWrites
 from rostra.local.orders import Orders
 from rostra.local.servicer import Agent, AgentServicer
 from rostra.local.storage import LocalStore
@@ -80,12 +81,15 @@ class LocalRole:
         self._has_left = has_left
         self._settings = settings
         state = LocalState(node, own=own, output_max_size=settings.check_output_max_size, discard_output=settings.discard_check_output)
+        self._writes = LateWrites()
+        later = self._writes.schedule
         self._driver = LocalDriver(
             state=state,
             store=LocalStore(settings.folder),
-            ttl_states=TtlStates(settings.folder / "ttl" if settings.folder is not None else None),
-            results=KeptResults(settings.folder / "results" if settings.folder is not None else None, boot_id()),
-            tag_file=TagFile(settings.folder),
+            ttl_states=TtlStates(settings.folder / "ttl" if settings.folder is not None else None, schedule=later),
+            results=KeptResults(settings.folder / "results" if settings.folder is not None else None, boot_id(), later),
+            tag_file=TagFile(settings.folder, later),
+            writes=self._writes,
             reader=reader,
             population=population,
             writer=WatchedWriter(writer, callers, self.rights_changed) if callers is not None else writer,
@@ -141,6 +145,7 @@ class LocalRole:
     async def stop(self) -> None:
         """Waits for the write in progress and closes the files."""
         self._driver.close(has_left=self._has_left())
+        await self._writes.finish()
 
     def rights_changed(self) -> None:
         """Sends what the catalog has refused again. Call it when tokens of the agent have changed. The role itself notices when the rights

@@ -12,12 +12,14 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from rostra.common.model.catalog import HealthStatus
+from rostra.local.late_writes import Schedule, at_once
 
 log = logging.getLogger("rostra.local")
 
@@ -40,7 +42,8 @@ class TtlState(msgspec.Struct, frozen=True, omit_defaults=True):
 class TtlStates:
     """The files in ``folder``. If ``folder`` is None, nothing is stored. A state that was stored with another ``boot`` has expired."""
 
-    def __init__(self, folder: Path | None, boot: str = "") -> None:
+    def __init__(self, folder: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
+        self._schedule = schedule
         self._folder = folder
         self._boot = boot
         self._has_failed = False
@@ -69,9 +72,16 @@ class TtlStates:
         if self._folder is None:
             return
         data = msgspec.json.encode(TtlState(check_id, status.value, output, expires, self._boot))
+        self._schedule((self, check_id), partial(self._store, self._folder, check_id, data))
+
+    def _store(self, folder: Path, check_id: str, data: bytes | None) -> None:
+        """Writes the file, or removes it if ``data`` is None."""
         try:
-            if not self._overwrite(check_id, data):
-                self._replace(self._folder, check_id, data + b" " * SPARE_BYTES)
+            if data is None:
+                self._files.pop(check_id, None)
+                self._path(folder, check_id).unlink(missing_ok=True)
+            elif not self._overwrite(check_id, data):
+                self._replace(folder, check_id, data + b" " * SPARE_BYTES)
             self._has_failed = False
         except OSError as error:
             if not self._has_failed:
@@ -109,9 +119,8 @@ class TtlStates:
 
     def forget(self, check_id: str) -> None:
         """Removes the state of a check that was removed."""
-        self._files.pop(check_id, None)
         if self._folder is not None:
-            self._path(self._folder, check_id).unlink(missing_ok=True)
+            self._schedule((self, check_id), partial(self._store, self._folder, check_id, None))
 
     def _path(self, folder: Path, check_id: str) -> Path:
         return folder / (hashlib.sha256(check_id.encode()).hexdigest()[:32] + SUFFIX)

@@ -42,6 +42,9 @@ def main() -> NoReturn:
     import_agent(_prepare_metrics)
     faults.install_network()
     from rostra.agent.workers import PARENT_VARIABLE
+    from rostra.common.telemetry import logs
+
+    logs.is_synchronous = True
 
     def prepare(_: object) -> None:
         os.environ[PARENT_VARIABLE] = str(os.getppid())  # so that the agent also ends if this process is killed

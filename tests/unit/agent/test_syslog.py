@@ -9,6 +9,8 @@ import socket
 from pathlib import Path
 
 from rostra.agent.syslog import LINE_MAX_BYTES, Syslog
+from rostra.common.telemetry.log_queue import QUEUE
+from rostra.common.telemetry.logs import Output, never_waiting
 
 
 def test_a_syslog_that_is_absent_or_full_holds_nobody_up_and_is_told_what_it_lost(tmp_path: Path) -> None:
@@ -23,16 +25,18 @@ def test_a_syslog_that_is_absent_or_full_holds_nobody_up_and_is_told_what_it_los
         return lines
 
     path = str(tmp_path / "log")
-    with contextlib.closing(Syslog(path, 17)) as handler, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as syslog:
+    with contextlib.closing(Output("syslog", Syslog(path, 17))) as handler, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as syslog:
+        dropped = QUEUE.dropped["syslog"]
         say("before")
         syslog.bind(path)
         syslog.setblocking(False)
         say("one\n" + "x" * 100_000)
         lost, one, long = received()
-        assert lost.endswith(b": 1 lines were lost, because syslog did not take them")
+        assert lost.endswith(b": log lines were dropped, because the output did not take them")
+        assert QUEUE.dropped["syslog"] == dropped + 1
         assert (one, len(long)) == (b"<139>rostra[%d]: one" % os.getpid(), LINE_MAX_BYTES)
-        for _ in range(2000):
-            say("many")
-        taken = len(received())
-        say("after")
-        assert b" %d lines were lost" % (2000 - taken) in received()[0]
+        with never_waiting():
+            for number in range(2000):
+                say(str(number))
+            syslog.settimeout(10)
+            assert [int(syslog.recv(100).split()[-1]) for _ in range(2000)] == list(range(2000))

@@ -1,7 +1,7 @@
 """Logs. Each line has a constant event name and fields, as text or as a JSON object.
 
 Text: ``2026-01-02T03:04:05.678Z [INFO]  raft: election won: term=2 tally=1``. A logger's name loses its leading ``rostra.``.
-Taps receive formatted lines in a bounded queue, for ``rostra monitor``.
+A line is formatted where it is logged, and reaches each output through ``log_queue``. Taps are the outputs for ``rostra monitor``.
 No line has the credentials of a URL, and no traceback has the token of the request that failed.
 """
 
@@ -13,25 +13,24 @@ import logging
 import os
 import sys
 import time
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import lru_cache
-from io import TextIOWrapper
+from io import FileIO
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TextIO, cast
 
 import msgspec
 
 from rostra.common.process_limits import shared_opener
 from rostra.common.rpc.caller import TOKEN
+from rostra.common.telemetry.log_queue import QUEUE, Backlog, QueuedText, Sink, StreamSink, Writer, encoded, plain_notice
 from rostra.common.tracing.steps import STEP
 from rostra.common.tracing.traces import log_fields
 from rostra.hidden import HIDDEN, without_credentials
 
 TRACE: Final = 5
-TAP_LINES: Final = 512
 
 LEVELS: Final = {
     "trace": TRACE,
@@ -42,6 +41,9 @@ LEVELS: Final = {
 }
 _NAMES: Final = {number: f"[{name.upper()}]" for name, number in LEVELS.items()}
 _STANDARD: Final = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+
+is_synchronous = False
+"""Set by ``rostra.testing``, whose users read the log of an agent right after an action."""
 
 logging.addLevelName(TRACE, "TRACE")
 
@@ -133,23 +135,65 @@ class Tap(logging.Handler):
     def __init__(self, level: int, *, as_json: bool, notify: Callable[[], None]) -> None:
         super().__init__(level)
         self.setFormatter(JsonFormatter() if as_json else TextFormatter())
-        self.lost = 0
-        self._lines: deque[str] = deque()
+        self._backlog = Backlog("monitor")
         self._notify = notify
 
     def emit(self, record: logging.LogRecord) -> None:
-        if len(self._lines) >= TAP_LINES:
-            self._lines.popleft()
-            self.lost += 1
-        self._lines.append(self.format(record))
+        self._backlog.put(record.levelno, encoded(self.format(record)))
         self._notify()
 
     def take(self) -> tuple[list[str], int]:
         """Returns the lines since the last call, and the number of lines dropped before them."""
-        lines, lost = list(self._lines), self.lost
-        self._lines.clear()
-        self.lost = 0
-        return lines, lost
+        lines, lost = self._backlog.take()
+        return [line[:-1].decode() for line in lines], lost
+
+    def close(self) -> None:
+        self._backlog.close()
+        super().close()
+
+
+class Output(logging.Handler):
+    """Passes formatted lines through the queue to ``sink``."""
+
+    def __init__(self, name: str, sink: Sink) -> None:
+        super().__init__()
+        self.name = name
+        self.writer = Writer(name, sink, self._notice)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            self.writer.put(record.levelno, encoded(self.format(record)))
+        except Exception:
+            self.handleError(record)
+
+    def close(self) -> None:
+        self.writer.close()
+        super().close()
+
+    def _notice(self, lost: int) -> bytes:
+        event = {"name": "rostra.agent", "levelno": logging.WARNING, "msg": "log lines were dropped, because the output did not take them"}
+        return encoded(self.format(logging.makeLogRecord({**event, "output": self.name, "lines": lost})))
+
+
+@contextmanager
+def never_waiting() -> Iterator[None]:
+    """Leaves the writing of the log to threads, and flushes it at the end. Includes standard error, which Python and libraries use."""
+    errors = Writer("stderr", StreamSink(sys.stderr), plain_notice)
+    QUEUE.has_threads = not is_synchronous
+    try:
+        with contextlib.redirect_stderr(cast("TextIO", QueuedText(errors))):
+            yield
+    finally:
+        QUEUE.flush()
+        QUEUE.has_threads = False
+        errors.close()
+
+
+def show(text: str) -> None:
+    """Writes text that is no log line to standard output."""
+    for handler in logging.getLogger("rostra").handlers:
+        if isinstance(handler, Output) and handler.name == "stdout":
+            handler.writer.put(logging.INFO, encoded(text))
 
 
 @contextmanager
@@ -164,6 +208,7 @@ def tapped(level: str, *, as_json: bool, notify: Callable[[], None]) -> Iterator
         yield tap
     finally:
         root.removeHandler(tap)
+        tap.close()
         root.setLevel(before)
 
 
@@ -184,10 +229,10 @@ def configure(
         if not isinstance(handler, Tap):
             root.removeHandler(handler)
             handler.close()
-    handlers: list[logging.Handler] = [logging.StreamHandler(sys.stdout)]
+    handlers = [Output("stdout", StreamSink(sys.stdout))]
     if file:
         path = Path(file, "rostra.log") if file.endswith("/") or Path(file).is_dir() else Path(file)
-        handlers.append(RotatingFile(path, rotate_bytes, rotate_duration_s, rotate_max_files))
+        handlers.append(Output("file", _FileSink(RotatingFile(path, rotate_bytes, rotate_duration_s, rotate_max_files))))
     for handler in handlers:
         handler.setLevel(LEVELS[level])
         handler.setFormatter(JsonFormatter() if as_json else TextFormatter())
@@ -199,7 +244,20 @@ def configure(
     logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
 
 
-class RotatingFile(logging.FileHandler):
+class _FileSink(Sink):
+    def __init__(self, file: RotatingFile) -> None:
+        self._file = file
+
+    def write(self, level: int, lines: bytes) -> None:
+        self._file.rotate_if_due(len(lines))
+        while lines:
+            lines = lines[self._file.write(lines) :]
+
+    def close(self) -> None:
+        self._file.close()
+
+
+class RotatingFile:
     """A log file that is rotated at ``max_bytes`` (0: no limit) or after ``max_age_s``. The old file gets the time added to its name.
 
     ``max_files`` old files are kept: 0 keeps all, -1 none, as in Consul's ``log_rotate_max_files``. If another program such as logrotate
@@ -208,19 +266,15 @@ class RotatingFile(logging.FileHandler):
 
     def __init__(self, path: Path, max_bytes: int, max_age_s: float, max_files: int, *, mode: int = 0o640) -> None:
         self._mode = mode
-        super().__init__(path, "a", encoding="utf-8")
-        self._path = path
+        self._path = path.absolute()
+        self._file = self._open()
         self._max_bytes = max_bytes
         self._max_age_s = max_age_s
         self._max_files = max_files
         self._opened_at = time.time()
 
-    def emit(self, record: logging.LogRecord) -> None:
-        try:
-            self.rotate_if_due(len(self.format(record)) if self._max_bytes > 0 else 0)
-            super().emit(record)
-        except Exception:
-            self.handleError(record)
+    def close(self) -> None:
+        self._file.close()
 
     def rotate_if_due(self, size: int) -> None:
         """Rotates the file if that is due before so many more bytes. Opens a new file if the old one was moved."""
@@ -254,15 +308,13 @@ class RotatingFile(logging.FileHandler):
             return True
 
     def _reopen(self) -> None:
-        before, self.stream = self.stream, self._open()
-        if before is not None:
-            before.close()
+        before, self._file = self._file, self._open()
+        before.close()
         self._opened_at = time.time()
 
     @property
     def _descriptor(self) -> int:
-        assert self.stream is not None, "it is opened with the handler"
-        return self.stream.fileno()
+        return self._file.fileno()
 
-    def _open(self) -> TextIOWrapper:
-        return TextIOWrapper(open(self.baseFilename, "ab", opener=shared_opener(self._mode)), encoding=self.encoding)
+    def _open(self) -> FileIO:
+        return FileIO(str(self._path), "ab", opener=shared_opener(self._mode))

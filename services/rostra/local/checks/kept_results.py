@@ -7,11 +7,11 @@ it has restored keeps its first expiry, however often the agent restarts. After 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from rostra.common.model.catalog import Check, HealthStatus
+from rostra.local.late_writes import Schedule, at_once
 from rostra.local.ttl_states import TtlStates
 
 GRACE_S: Final = 60.0
@@ -29,8 +29,8 @@ def boot_id() -> str:
 class KeptResults:
     """The files in ``folder``. If it is None, nothing is stored. ``now`` is wall-clock time."""
 
-    def __init__(self, folder: Path | None, boot: str = "") -> None:
-        self._files = TtlStates(folder, boot)
+    def __init__(self, folder: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
+        self._files = TtlStates(folder, boot, schedule)
         self._restored: set[str] = set()
         """IDs of the checks that have a file."""
         self._observed: set[str] = set()
@@ -50,9 +50,8 @@ class KeptResults:
     def forget(self, check_id: str) -> None:
         self._observed.discard(check_id)
         if check_id in self._restored:
-            with suppress(OSError):  # a read-only disk must not stop the checks; the next result tries again
-                self._files.forget(check_id)
-                self._restored.remove(check_id)
+            self._files.forget(check_id)
+            self._restored.remove(check_id)
 
     def store(self, checks: Iterable[Check], now: float) -> None:
         for check in checks:

@@ -6,10 +6,12 @@ The file is written without fsync. If a power cut damages it, the tags of the re
 from __future__ import annotations
 
 import logging
+from functools import partial
 from pathlib import Path
 
 import msgspec
 
+from rostra.local.late_writes import Schedule, at_once
 from rostra.local.tags.overrides import Deliveries
 
 log = logging.getLogger("rostra.local")
@@ -18,7 +20,8 @@ log = logging.getLogger("rostra.local")
 class TagFile:
     """The file ``tags.json`` in ``folder``. If ``folder`` is None, nothing is stored."""
 
-    def __init__(self, folder: Path | None) -> None:
+    def __init__(self, folder: Path | None, schedule: Schedule = at_once) -> None:
+        self._schedule = schedule
         self._path = folder / "tags.json" if folder is not None else None
         self._has_failed = False
 
@@ -34,13 +37,15 @@ class TagFile:
 
     def keep(self, deliveries: Deliveries) -> None:
         """Replaces the content. Logs the first of several consecutive failures."""
-        if self._path is None:
-            return
-        scratch = self._path.with_suffix(".new")
+        if self._path is not None:
+            self._schedule(self, partial(self._write, self._path, msgspec.json.encode(deliveries)))
+
+    def _write(self, path: Path, data: bytes) -> None:
+        scratch = path.with_suffix(".new")
         try:
             scratch.touch(mode=0o600)
-            scratch.write_bytes(msgspec.json.encode(deliveries))
-            scratch.replace(self._path)
+            scratch.write_bytes(data)
+            scratch.replace(path)
             self._has_failed = False
         except OSError as error:
             if not self._has_failed:

@@ -13,6 +13,7 @@ import pytest
 
 from rostra.common.rpc.caller import acting_for
 from rostra.common.telemetry import logs, metrics  # noqa: F401 - metrics are there once they are imported
+from rostra.common.telemetry.log_queue import MAX_BYTES
 from rostra.common.telemetry.report import log_metrics
 
 
@@ -75,10 +76,10 @@ def test_a_tap_hears_more_than_the_log_and_counts_what_it_loses(capsys: pytest.C
     logs.configure("error")
     heard: list[None] = []
     with logs.tapped("debug", as_json=False, notify=lambda: heard.append(None)) as tap:
-        for number in range(logs.TAP_LINES + 3):
-            logging.getLogger("rostra.raft").debug("event %d", number)
+        for number in range(13):
+            logging.getLogger("rostra.raft").debug("event %d %s", number, "x" * (MAX_BYTES // 11 + 1))
     lines, lost = tap.take()
-    assert (len(lines), lost, len(heard)) == (logs.TAP_LINES, 3, logs.TAP_LINES + 3)
+    assert (len(lines), lost, len(heard)) == (10, 3, 13)
     assert "event 3" in lines[0]
     assert capsys.readouterr().out == ""
 

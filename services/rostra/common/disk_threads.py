@@ -1,0 +1,73 @@
+"""Threads for work on files, which hangs for as long as a disk does.
+
+``asyncio.to_thread`` is for computing only: its few threads are shared, and the process cannot exit while one of them hangs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import threading
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Executor, Future
+from functools import partial
+from typing import Any, Final, ParamSpec, TypeVar
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+MAX_THREADS: Final = 64
+"""More than the parts of an agent that use files, so that a disk which hangs leaves threads for the other disks."""
+
+
+class DiskThreads(Executor):
+    """Runs calls in order of arrival, in at most ``limit`` threads. They do not delay the exit. One stays while there is no work."""
+
+    def __init__(self, limit: int, name: str) -> None:
+        self._free = limit
+        self._name = name
+        self._calls: deque[tuple[Future[Any], Callable[[], object]]] = deque()
+        self._news = threading.Condition()
+        self._has_idle = False
+
+    def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        result: Future[T] = Future()
+        with self._news:
+            if self._has_idle:
+                self._has_idle = False
+                self._news.notify()
+            elif self._free:
+                threading.Thread(target=self._run, name=self._name, daemon=True).start()
+                self._free -= 1
+            self._calls.append((result, partial(work, *args, **kwargs)))
+        return result
+
+    def _run(self) -> None:
+        while self._run_next():
+            pass
+
+    def _run_next(self) -> bool:
+        """Returns False if this thread is no longer needed."""
+        with self._news:
+            while not self._calls:
+                if self._has_idle:
+                    self._free += 1
+                    return False
+                self._has_idle = True
+                self._news.wait()
+            result, work = self._calls.popleft()
+        if result.set_running_or_notify_cancel():
+            try:
+                result.set_result(work())
+            except BaseException as error:
+                result.set_exception(error)
+        return True
+
+
+THREADS: Final = DiskThreads(MAX_THREADS, "disk")
+
+
+def on_disk(work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[T]:
+    """Calls ``work``, which uses files, in a thread."""
+    return asyncio.get_running_loop().run_in_executor(THREADS, contextvars.copy_context().run, partial(work, *args, **kwargs))
