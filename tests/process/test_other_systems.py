@@ -44,6 +44,18 @@ with Client(sys.argv[1]) as client:
     print(client.keys.get("from").value.decode())
     client.keys.delete("from")
 """
+PROBES = """\
+from rostra.connecting.streams import open_streams
+FIRST_PROBE = 4  # the number of the option on Linux
+setattr(socket, "TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE", FIRST_PROBE)
+socket.TCP_KEEPCNT = 9999  # an option that the system refuses
+async def main():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        _, writer = await open_streams(*listener.getsockname())
+        option = writer.get_extra_info("socket").getsockopt
+        print(option(socket.SOL_SOCKET, socket.SO_KEEPALIVE), option(socket.IPPROTO_TCP, FIRST_PROBE))
+asyncio.run(main())
+"""
 EACH_COMMAND = """\
 from rostra.cli.entry import main
 for command in sys.argv[1:]:
@@ -73,6 +85,10 @@ def run_on(system: str, folder: Path, program: str, *arguments: str) -> subproce
 
 def test_each_module_of_the_client_is_imported_and_it_talks_to_an_agent(system: str, shared_dev: Deployment, tmp_path: Path) -> None:
     assert run_on(system, tmp_path, CLIENT, shared_dev.api.address).stdout == f"{system}\n"
+
+
+def test_a_connection_is_probed_with_the_options_of_that_system(system: str, tmp_path: Path) -> None:
+    assert run_on(system, tmp_path, PROBES).stdout == "1 30\n"
 
 
 def test_a_command_is_loaded_or_says_in_one_line_why_it_cannot_run(system: str, tmp_path: Path) -> None:

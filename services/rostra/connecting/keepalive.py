@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from contextlib import suppress
+from time import monotonic
 
 QUIET_S = 30
 """The longest silence on any connection. Then it is probed, or it has been closed. The settings of gRPC derive from this time too."""
@@ -26,3 +27,15 @@ def keep_alive(connection: socket.socket) -> None:
         if hasattr(socket, name):
             with suppress(OSError):
                 connection.setsockopt(level, getattr(socket, name), value)
+
+
+class LastUse:
+    """For a library that hides its sockets: tells when its connections must be replaced, because a firewall may have forgotten them."""
+
+    def __init__(self) -> None:
+        self._at = monotonic()
+
+    def ends_pause(self) -> bool:
+        """Notes a use. Returns whether the one before is more than ``QUIET_S`` ago."""
+        before, self._at = self._at, monotonic()
+        return self._at - before > QUIET_S

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
 from rostra.common.aws import configured_region
+from rostra.connecting.keepalive import LastUse
 
 START_BYTES: Final = 72 * 1024
 """The description of a backup is within so many bytes, unless the file is armored. Of a sealed file, they hold the first chunk."""
@@ -63,6 +64,7 @@ class Bucket:
         self._prefix = prefix
         self._session: Any = None
         self._client: Any = None
+        self._last_use = LastUse()
         self._settings: list[bytes] = []
         """The content of the files in ``~/.aws`` when the session began."""
 
@@ -94,6 +96,8 @@ class Bucket:
         from botocore.exceptions import NoCredentialsError
         from botocore.session import Session
 
+        if self._last_use.ends_pause() and self._client is not None:
+            self._client.close()  # closes only its idle connections; the next request opens one
         if self._session is None or self._settings != _settings(self._session):
             logging.getLogger("botocore").setLevel(logging.WARNING)  # its debug lines have the headers of requests
             session = Session()

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from typing import Final
 
 from opentelemetry.context import Context
 from opentelemetry.sdk.resources import Resource
-from opentelemetry.sdk.trace import TracerProvider
-from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExporter, SpanExporter
+from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
+from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExporter, SpanExporter, SpanExportResult
 from opentelemetry.trace import Span, SpanKind, StatusCode
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from rostra.common.tracing.traces import PARENT_KEY, STATE_KEY, TRACE_ID, parts
+from rostra.connecting.keepalive import LastUse
 from rostra.version import VERSION
 
 _PROPAGATOR: Final = TraceContextTextMapPropagator()
@@ -25,7 +27,7 @@ class Tracer:
 
     def __init__(self, service_name: str, node: str) -> None:
         names = [name.strip() for name in (os.environ.get("OTEL_TRACES_EXPORTER", "").strip().lower() or "otlp").split(",")]
-        exporters = [_exporter(name) for name in names]
+        exporters = [FreshExporter(name) for name in names]
         self.exporters = ", ".join(names)
         own: dict[str, str | int] = {"service.version": VERSION, "rostra.node": node, "process.pid": os.getpid()}
         resource = Resource(own).merge(Resource.create())
@@ -46,6 +48,24 @@ class Tracer:
     def shutdown(self) -> None:
         """Sends the last spans. It blocks, for long if the collector does not answer."""
         self._provider.shutdown()
+
+
+class FreshExporter(SpanExporter):
+    """The exporter of this name. It is replaced after a pause, since spans that are sent on a forgotten connection are lost."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._exporter = _exporter(name)
+        self._last_use = LastUse()
+
+    def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
+        if self._last_use.ends_pause():
+            former, self._exporter = self._exporter, _exporter(self._name)
+            former.shutdown()
+        return self._exporter.export(spans)
+
+    def shutdown(self) -> None:
+        self._exporter.shutdown()
 
 
 class _Span:
