@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -15,6 +16,7 @@ from ..harness.hardware import Hardware
 from ..harness.http import PLAIN, Json
 from ..harness.lan import Host
 from ..harness.program import Program
+from ..harness.volume import Volume
 from . import access
 from .machine import Machine, Place
 
@@ -55,6 +57,8 @@ class Agent(Machine):
         self._flags = flags
         self._apart = apart
         self._fills = 0
+        self.volumes: list[Volume] = []
+        """The disks, if they can be frozen. Otherwise they are in memory."""
 
     @classmethod
     def host_names(cls, name: str) -> list[str]:
@@ -75,12 +79,16 @@ class Agent(Machine):
         return [*self._command, f"-node={self.node}", *where, *self._flags()]
 
     @contextlib.contextmanager
-    def with_disk(self) -> Iterator[None]:
+    def with_disk(self, *, as_volume: bool) -> Iterator[None]:
         """Mounts the data folders. On leaving, kills the processes and discards the folders."""
         with contextlib.ExitStack() as stack:
             for place in self.places:
                 place.data.mkdir(parents=True)
-                subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=0700", "tmpfs", place.data], check=True, timeout=60)
+                if as_volume:
+                    self.volumes.append(Volume(place.data, DISK_BYTES))
+                else:
+                    options = f"size={DISK_BYTES},mode=0700"
+                    subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", place.data], check=True, timeout=60)
                 stack.callback(subprocess.run, ["umount", "--lazy", place.data], check=False, timeout=60)
             stack.callback(self.kill)
             yield
@@ -105,20 +113,24 @@ class Agent(Machine):
         self._fills -= 1
         if not self._fills:
             for place in self.places:
-                _resize(place.data, DISK_BYTES)
+                self._resize(place.data, DISK_BYTES)
                 (place.data / BALLAST).unlink()
 
     def _fill(self) -> None:
         """The disk shrinks first, because to write hundreds of MB takes seconds. If the data has just grown, it keeps its size."""
         for place in self.places:
-            _resize(place.data, min(DISK_BYTES, shutil.disk_usage(place.data).used + (1 << 20)), check=False)
-            with (place.data / BALLAST).open("ab", buffering=0) as file, contextlib.suppress(OSError):
-                while file.write(bytes(1 << 16)):
-                    pass
+            self._resize(place.data, min(DISK_BYTES, shutil.disk_usage(place.data).used + (1 << 20)), check=False)
+            with (place.data / BALLAST).open("ab", buffering=0) as file:
+                if self.volumes:
+                    with contextlib.suppress(OSError):
+                        os.posix_fallocate(file.fileno(), 0, DISK_BYTES)
+                with contextlib.suppress(OSError):
+                    while file.write(bytes(1 << 16)):
+                        pass
 
     def put_data_back(self) -> None:
         for place in self.places:
-            _resize(place.data, DISK_BYTES)
+            self._resize(place.data, DISK_BYTES)
         super().put_data_back()
         if self._fills:
             self._fill()
@@ -129,6 +141,6 @@ class Agent(Machine):
         assert answer.status_code == 200, f"{path} at {self.name}: {answer.status_code} {answer.text}"
         return answer
 
-
-def _resize(folder: Path, size_bytes: int, *, check: bool = True) -> None:
-    subprocess.run(["mount", "-o", f"remount,size={size_bytes}", str(folder)], check=check, timeout=60)
+    def _resize(self, folder: Path, size_bytes: int, *, check: bool = True) -> None:
+        if not self.volumes:
+            subprocess.run(["mount", "-o", f"remount,size={size_bytes}", str(folder)], check=check, timeout=60)

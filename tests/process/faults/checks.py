@@ -16,14 +16,15 @@ from .schedule import (
     CUT_OFF,
     DISKS,
     FILL_ETCD,
+    FROZEN_DISKS,
     FULL_ETCD,
     HANGING_DISKS,
     INTRUDERS,
-    NETWORK,
     PUT_BACK,
     REPLICAS,
     RESTORE_ETCD,
     SOME_STAY_OFF,
+    SURROUNDINGS,
     TOKENS,
 )
 from .truth import WELL
@@ -227,16 +228,16 @@ def locks_have_one_holder(history: History) -> list[str]:
 
 
 def living_holders_keep_locks(history: History) -> list[str]:
-    """A holder may lose its lock only if a fault hit its own agent or the network, so that gossip could take the node for dead."""
+    """A holder may lose its lock only if a fault hit its own agent or its own links, so that gossip could take the node for dead.
+
+    Its disk and its log are no reason. Nor are servers without a majority, because these sessions have no TTL.
+    """
+    no_reasons = (*DISKS, *HANGING_DISKS, *SURROUNDINGS, *HARMLESS)
     problems = []
     for loss, held in _losses(history):
-        reasons = [
-            fault
-            for fault in history.faults
-            if fault.name in NETWORK or (loss.agent in fault.agents and fault.name not in (*DISKS, *HARMLESS))
-        ]
+        reasons = [fault for fault in history.faults if loss.agent in fault.agents and fault.name not in no_reasons]
         if not _is_troubled(reasons, held.began_s, loss.ended_s):
-            problems.append(f"{loss}, although no fault hit {loss.agent} or the network since {held.began_s:.2f}")
+            problems.append(f"{loss}, although no fault hit {loss.agent} or its links since {held.began_s:.2f}")
     return problems
 
 
@@ -319,7 +320,7 @@ def status_admits_wrong_answers(history: History) -> list[str]:
 
 def the_log_leaves_room(history: History) -> list[str]:
     """The data is a few MB, however often it is rewritten. So no write is refused for its disk, unless a fault filled or stalled one."""
-    filled = [fault for fault in history.faults if fault.name in (*DISKS, *HANGING_DISKS, FILL_ETCD, FULL_ETCD)]
+    filled = [fault for fault in history.faults if fault.name in (*DISKS, *HANGING_DISKS, FROZEN_DISKS, FILL_ETCD, FULL_ETCD)]
     refused = [call for call in history.calls if NO_ROOM.match(call.problem)]
     return [f"{call}, although nobody else filled a disk" for call in refused if not _is_troubled(filled, call.began_s, call.ended_s)]
 

@@ -69,7 +69,7 @@ class Faults:
             "power cut": lambda it: self._kill(it, fleet.machines, 0, 4),
             SOME_STAY_OFF: self._cut_power,
             "cut off the leader": lambda it: self._divide(it, [it.cast.leader], lan.partition),
-            "split in two": lambda it: self._divide(it, it.rng.sample(fleet.machines, len(fleet.machines) // 2), lan.partition),
+            "split in two": self._split,
             "the leader is not heard": lambda it: self._divide(it, [it.cast.leader], lan.silence),
             "the leader hears nothing": lambda it: self._divide(it, [it.cast.leader], lambda one, others: lan.silence(others, one)),
             "delay packets": self._delay_packets,
@@ -297,6 +297,17 @@ class Faults:
         with self._harming_links():
             cut(hosts_of(strike.hit(side)), hosts_of(each for each in among or self._fleet.machines if each not in side))
             await asyncio.sleep(self._for(strike, 3, 12))
+
+    async def _split(self, strike: Strike) -> None:
+        """Divides the machines into halves. The victims are the half that lacks a majority of the log's copies."""
+        fleet = self._fleet
+        side = strike.rng.sample(fleet.machines, len(fleet.machines) // 2)
+        voters = fleet.etcd.members or fleet.servers
+        if sum(voter in side for voter in voters) > len(voters) // 2:
+            side = [machine for machine in fleet.machines if machine not in side]
+        await self._divide(strike, side, fleet.lan.partition)
+        if all(server in side for server in fleet.servers):  # the other half has etcd, but no link to any server
+            strike.hit(fleet.machines)
 
     async def _delay_packets(self, strike: Strike) -> None:
         """Of the leader and others, each for itself."""

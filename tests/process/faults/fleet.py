@@ -41,12 +41,23 @@ class Fleet:
     """``folder`` is theirs alone. ``program`` is their rostra, if not this one. Only an open datacenter can do without ``has_acl``."""
 
     def __init__(
-        self, mode: Mode, folder: Path, program: Program | None = None, *, servers: int = 3, has_acl: bool = True, has_runners: bool = False
+        self,
+        mode: Mode,
+        folder: Path,
+        program: Program | None = None,
+        *,
+        servers: int = 3,
+        has_acl: bool = True,
+        has_runners: bool = False,
+        has_volumes: bool = False,
     ) -> None:
         self.mode = mode
         self.has_acl = has_acl
         self.has_runners = has_runners and program is None
         """Whether the clients check external nodes. An older version cannot."""
+        self.more_flags: list[str] = []
+        """For each node that starts from now on."""
+        self._has_volumes = has_volumes
         self._program = program
         self._folder = folder
         self._secrets = folder / "secrets"
@@ -96,7 +107,7 @@ class Fleet:
             stack.enter_context(self.etcd.running())
             stack.callback(lambda: self.intruder and self.intruder.kill())
             for agent in self.nodes:
-                stack.enter_context(agent.with_disk())
+                stack.enter_context(agent.with_disk(as_volume=self._has_volumes))
             for pair in self.replicas:
                 stack.callback(pair.kill)
             secret = self._init() if self.mode.security == "secure" else access.secret_of("operator")
@@ -191,6 +202,7 @@ class Fleet:
         def flags() -> list[str]:
             here, there = (self.far[:1], self.servers) if is_far else (self.servers, self.far[:1])
             found = [f"-datacenter={FAR if is_far else PRIMARY}", *self._trust(owner, is_server=is_server, is_far=is_far)]
+            found += self.more_flags
             found += [f"-retry-join={server.host.address}" for server in here]
             found += [f"-retry-join={address}" for address in self._moved_issuers() if name == SPARE]
             if self.has_runners and name in CLIENTS:

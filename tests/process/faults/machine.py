@@ -137,6 +137,10 @@ class Machine:
         self._pauses.subtract(names)
         self._send(signal.SIGCONT, *(name for name in names if not self._pauses[name]))
 
+    def output_unread(self) -> contextlib.AbstractContextManager[None]:
+        """Returns the state in which nobody reads the log of any process."""
+        return all_of(process.output_unread() for process in self._processes.values())
+
     def reload(self) -> None:
         """Every process reads its configuration again."""
         self._send(signal.SIGHUP, *self._processes)

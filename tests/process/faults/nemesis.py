@@ -19,6 +19,7 @@ from .machine import all_of
 from .scenes import Scenes
 from .schedule import CUT_OFF, FILL_ETCD, LOST_HOST, NETWORK, PUT_BACK, RUNNERS, Round
 from .strike import SECOND_AFTER_S, Cast, Strike
+from .surroundings import Surroundings
 
 
 class Nemesis:
@@ -34,7 +35,7 @@ class Nemesis:
         self.doing = "the start"
         self._faults = Faults(fleet, history, calls, load, comparison, haste)
         self._scenes = Scenes(fleet, history, calls, load, comparison, self._faults)
-        self._kinds = {**self._faults.by_name(), **self._scenes.by_name()}
+        self._kinds = {**self._faults.by_name(), **self._scenes.by_name(), **Surroundings(fleet, history, calls).by_name()}
 
     async def run(self, seed: int, rounds: Sequence[Round]) -> None:
         """What lasts after the last round is not mended. Raises ``Untrue``."""

@@ -7,7 +7,7 @@ import random
 from collections.abc import Mapping, Sequence
 from typing import Final, TypeAlias
 
-from .mode import INDEPENDENT, Mode
+from .mode import INDEPENDENT, TESTED, Mode
 
 Round: TypeAlias = tuple[str, ...]
 """Faults that happen at once; a seed gives one or two. After each round, every agent must tell the truth again."""
@@ -74,6 +74,11 @@ REPLICATION_TOKEN: Final = "replication loses its token"
 LOST_HOST: Final = "a host of the leader stays away"
 LONE_REPLICAS: Final = "replicas miss changes"
 """These thirteen are scenes: faults with several steps, which last until the agents have shown what they make of them. Each is a round."""
+UNREAD_LOGS: Final = "nobody reads the logs"
+FROZEN_DISKS: Final = "disks are frozen"
+FIREWALL: Final = "a firewall forgets idle connections"
+SURROUNDINGS: Final = (UNREAD_LOGS, FROZEN_DISKS, FIREWALL)
+"""Three more scenes. The tests play them in ``tests/process/test_surroundings.py``."""
 CUT_OFF: Final = (LEADER_LOSES_AGENTS, FOLLOWER_LOSES_AGENTS, TOKEN_SOURCE, VIEW_SOURCE)
 
 BESIDE_INTRUDERS: Final = (
@@ -123,7 +128,7 @@ IN_BRIEF: Final[Mapping[Mode, Sequence[Round]]] = {
         (LONE_REPLICAS,),
     ),
 }
-"""The runs of the tests. Together they have every scene, and a fault of each sort."""
+"""The runs of the tests. Together they have every scene but ``SURROUNDINGS``, and a fault of each sort."""
 
 ROUND_S: Final = 15.0
 """About the time of a round on an idle machine, with the recovery."""
@@ -146,7 +151,7 @@ def scenes_of(mode: Mode) -> list[str]:
     scenes += [LONE_REPLICAS] if mode.has_replicas else []
     scenes += [TOKEN_SOURCE, VIEW_SOURCE, REPLICATION_TOKEN] if mode.datacenters == 2 else []
     scenes += [RESTORE_ETCD, FULL_ETCD, PASSWORD] if mode.engine == "etcd" else []
-    return [*scenes, LEADER_LOSES_AGENTS, SERVICE_TOKEN, STARTS_ALONE, FOLLOWER_LOSES_AGENTS, RUNNERS]
+    return [*scenes, LEADER_LOSES_AGENTS, SERVICE_TOKEN, STARTS_ALONE, FOLLOWER_LOSES_AGENTS, RUNNERS, *SURROUNDINGS]
 
 
 def rounds_of(mode: Mode, seed: int, seconds: float) -> list[Round]:
@@ -170,6 +175,24 @@ def rounds_of(mode: Mode, seed: int, seconds: float) -> list[Round]:
     for turn in range((seed - 1) * count, seed * count):
         rounds.insert(rng.randrange(len(rounds)), (scenes[turn % len(scenes)],))
     return rounds
+
+
+def every_fault(seed: int) -> dict[Mode, list[Round]]:
+    """Returns runs that together have each fault and each scene once. The seed decides in which mode, and beside which other fault."""
+    rng = random.Random(seed)
+    allowed = {mode: [*faults_of(mode), *scenes_of(mode)] for mode in TESTED}
+    modes_of = {name: [mode for mode in TESTED if name in allowed[mode]] for names in allowed.values() for name in names}
+    deck = rng.sample(list(modes_of), len(modes_of))
+    runs: dict[Mode, list[Round]] = {mode: [] for mode in rng.sample(TESTED, len(TESTED))}
+    while deck:
+        first = min(deck, key=lambda name: len(modes_of[name]))  # the rare ones first, so that the others can level the runs
+        mode = min((mode for mode in runs if mode in modes_of[first]), key=lambda mode: len(runs[mode]))
+        faults = faults_of(mode)
+        partners = [name for name in deck if first in faults and name in faults and _fit(first, name)]
+        names = [first, *partners[:1]]
+        deck = [name for name in deck if name not in names]
+        runs[mode].append(tuple(rng.sample(names, len(names))))
+    return {mode: rng.sample(rounds, len(rounds)) for mode, rounds in runs.items()}
 
 
 def has_access_control(mode: Mode, seed: int) -> bool:

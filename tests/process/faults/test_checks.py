@@ -9,7 +9,7 @@ import pytest
 
 from . import checks, truth
 from .history import Absence, Call, Fault, History, Kind, Rollback, Shift, Stall, Term
-from .schedule import LEADER_LOSES_AGENTS, PUT_BACK
+from .schedule import LEADER_LOSES_AGENTS, PUT_BACK, SURROUNDINGS
 from .values import SIZE_MAX, label_of, value_of
 
 
@@ -271,7 +271,12 @@ def test_two_holders_of_a_lock_are_found(found: History, is_good: bool) -> None:
     ("fault", "is_good"),
     [
         (Fault("kill a client", ("c1",), 3, 4, 8), True),
-        (Fault("split in two", ("s1", "c2"), 3, 4, 8), True),
+        (Fault("split in two", ("s1", "c1"), 3, 4, 8), True),
+        (Fault("split in two", ("s1", "c2"), 3, 4, 8), False),
+        (Fault("cut off the leader", ("s1",), 3, 4, 8), False),
+        (Fault("delay packets", ("s1", "s2", "c1"), 3, 4, 8), True),
+        (Fault("delay packets", ("s1", "s2", "c2"), 3, 4, 8), False),
+        *((Fault(name, ("c1",), 3, 4, 8), False) for name in ("a disk hangs", *SURROUNDINGS)),
         (Fault("kill all servers", ("s1", "s2", "s3"), 3, 4, 8), False),
         (Fault("kill a client", ("c2",), 3, 4, 8), False),
         (Fault("fill a disk", ("c1",), 3, 4, 8), False),

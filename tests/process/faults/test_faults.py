@@ -21,7 +21,7 @@ import pytest
 from tests.support.pressure import stretched
 
 from ..harness.lan import reason_against
-from . import checks
+from . import checks, surroundings
 from .calls import Calls
 from .comparison import Comparison
 from .fleet import Fleet
@@ -30,7 +30,7 @@ from .load import Load
 from .mode import OFFERED, TESTED, Mode
 from .nemesis import Nemesis
 from .report import render
-from .schedule import IN_BRIEF, RUNNERS, Round, has_access_control, rounds_of
+from .schedule import FROZEN_DISKS, IN_BRIEF, RUNNERS, SURROUNDINGS, Round, every_fault, has_access_control, rounds_of
 from .subject import other_rostra
 
 SECONDS = float(os.environ.get("ROSTRA_FAULTS_S", "0"))
@@ -39,7 +39,9 @@ SEEDS = [seed for span in SPANS for seed in range(int(span[0]), int(span[-1]) + 
 SERVERS = [int(count) for count in os.environ.get("ROSTRA_FAULTS_SERVERS", "3").split(",")]
 ROUNDS = [tuple(names.split(" + ")) for names in os.environ.get("ROSTRA_FAULTS_ROUNDS", "").split("; ") if names]
 REPORTS = os.environ.get("ROSTRA_FAULTS_REPORT", "")
-IS_BRIEF = not (SECONDS or ROUNDS)
+HAS_EVERY_FAULT = bool(os.environ.get("ROSTRA_FAULTS_EVERY"))
+"""Set by ``python -m tests.process.faults``."""
+IS_BRIEF = not (SECONDS or ROUNDS or HAS_EVERY_FAULT)
 MODES = [OFFERED[name] for name in os.environ.get("ROSTRA_FAULTS_MODES", "").split(",") if name] or TESTED
 NEEDS = {"raft": [], "etcd": [pytest.mark.interop("etcd", "etcdctl", "etcdutl")]}
 RUNS = [
@@ -52,16 +54,23 @@ PAUSE_S = 0.04 if SECONDS >= 600 else 0.25
 """Short runs make some 40 calls a second, because they share the processor with other tests."""
 HEALS = "every agent tells the truth after each round"
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(900 + 5 * SECONDS)]
+pytestmark = [pytest.mark.process, pytest.mark.timeout(1800 if HAS_EVERY_FAULT else 900 + 5 * SECONDS)]
 
 
 @pytest.mark.parametrize(("mode", "seed", "servers"), RUNS)
 def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, mode: Mode, seed: int, servers: int) -> None:
-    if reason := reason_against():
+    rounds = _rounds(mode, seed)
+    has_surroundings = any((scene,) in rounds for scene in SURROUNDINGS)
+    if reason := surroundings.reason_against() if has_surroundings else reason_against():
         pytest.skip(reason)
-    rounds = ROUNDS or (IS_BRIEF and IN_BRIEF.get(mode)) or rounds_of(mode, seed, SECONDS or 30)
     with Fleet(
-        mode, tmp_path, other_rostra(), servers=servers, has_acl=has_access_control(mode, seed), has_runners=(RUNNERS,) in rounds
+        mode,
+        tmp_path,
+        other_rostra(),
+        servers=servers,
+        has_acl=has_access_control(mode, seed),
+        has_runners=(RUNNERS,) in rounds,
+        has_volumes=(FROZEN_DISKS,) in rounds,
     ).running() as fleet:
         history = History()
         title = f"{mode}, seed {seed}, {servers} servers, second 0 at {time.strftime('%H:%M:%S')}"
@@ -94,6 +103,12 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, mode: Mode, seed
         pytest.fail(f"{summary}\nlogs and calls: {_keep_evidence(fleet, history, folder / name)}", pytrace=False)
     print(summary)
     assert len(history.calls) > 5 * (history.now_s() / history.pressure), "the load was not worth the name"
+
+
+def _rounds(mode: Mode, seed: int) -> Sequence[Round]:
+    if HAS_EVERY_FAULT:
+        return every_fault(seed)[mode]
+    return ROUNDS or (IS_BRIEF and IN_BRIEF.get(mode)) or rounds_of(mode, seed, SECONDS or 30)
 
 
 async def _run(fleet: Fleet, history: History, seed: int, rounds: Sequence[Round]) -> dict[str, Sequence[str]]:

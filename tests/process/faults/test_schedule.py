@@ -15,6 +15,8 @@ from .schedule import (
     INTRUDERS,
     MOVES,
     SOME_STAY_OFF,
+    SURROUNDINGS,
+    every_fault,
     faults_of,
     has_access_control,
     rounds_of,
@@ -49,13 +51,23 @@ def test_the_modes_of_the_tests_have_every_offered_value() -> None:
 
 def test_the_runs_of_the_tests_have_every_scene_and_only_what_their_modes_allow() -> None:
     assert set(IN_BRIEF) == set(TESTED)
-    assert names_in(IN_BRIEF.values()) >= SCENES
+    assert names_in(IN_BRIEF.values()) >= SCENES - set(SURROUNDINGS)
     for mode, rounds in IN_BRIEF.items():
         assert names_in([rounds]) <= {*faults_of(mode), *scenes_of(mode)}
 
 
-def test_five_seeds_in_each_mode_have_every_scene() -> None:
-    assert names_in(rounds_of(mode, seed, 15) for mode in TESTED for seed in range(1, 6)) >= SCENES
+def test_eight_seeds_in_each_mode_have_every_scene() -> None:
+    assert names_in(rounds_of(mode, seed, 15) for mode in TESTED for seed in range(1, 9)) >= SCENES
+
+
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_the_command_plays_each_fault_and_scene_once_in_a_mode_that_allows_it(seed: int) -> None:
+    runs = every_fault(seed)
+    played = [name for rounds in runs.values() for names in rounds for name in names]
+    assert sorted(played) == sorted(SCENES.union(*map(faults_of, OFFERED.values())))
+    for mode, rounds in runs.items():
+        assert all(set(names) <= set(faults_of(mode)) or (len(names) == 1 and names[0] in scenes_of(mode)) for names in rounds)
+    assert runs == every_fault(seed) != every_fault(seed + 1)
 
 
 def test_a_seed_repeats_its_faults() -> None:
@@ -86,4 +98,4 @@ def test_no_round_has_two_moves_a_scene_with_another_fault_or_an_intruder_with_a
 
 @pytest.mark.parametrize("mode", TESTED, ids=str)
 def test_one_long_run_has_every_fault(mode: Mode) -> None:
-    assert names_in([rounds_of(mode, 1, 660)]) == {*faults_of(mode), *scenes_of(mode)}
+    assert names_in([rounds_of(mode, 1, 840)]) == {*faults_of(mode), *scenes_of(mode)}

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import re
 import signal
 import subprocess
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import IO
 
@@ -18,6 +20,8 @@ from . import prepared
 from .program import Program
 
 END_LIMIT_S = 10.0
+FILLER = "\0" * 4095 + "\n"
+"""One page of a pipe."""
 
 
 class Running:
@@ -28,6 +32,9 @@ class Running:
         self.lines: list[str] = []
         self.errors: list[str] = []
         self._news = threading.Condition()
+        self._may_read = threading.Event()
+        self._may_read.set()
+        self._has_stopped_reading = threading.Semaphore(0)
         self._process, *self._streams = self._start(program, folder)
         self._readers = [
             threading.Thread(target=self._collect, args=(stream, into), daemon=True)
@@ -92,6 +99,27 @@ class Running:
         if number == signal.SIGSTOP:
             eventually(self._is_stopped, END_LIMIT_S, "every thread has stopped")
 
+    @contextlib.contextmanager
+    def output_unread(self) -> Iterator[None]:
+        """Stops reading both outputs and fills their pipes, so that the next write of the process waits."""
+        self._may_read.clear()
+        try:
+            self._fill_pipes()  # wakes the readers, which take a little before they stop
+            for _ in self._readers:
+                assert self._has_stopped_reading.acquire(timeout=stretched(END_LIMIT_S)), self.output
+            self._fill_pipes()
+            yield
+        finally:
+            self._may_read.set()
+
+    def _fill_pipes(self) -> None:
+        for stream in self._streams:
+            pipe = os.open(f"/proc/self/fd/{stream.fileno()}", os.O_WRONLY | os.O_NONBLOCK)
+            with contextlib.suppress(BlockingIOError):
+                while os.write(pipe, FILLER.encode()):
+                    pass
+            os.close(pipe)
+
     def _is_stopped(self) -> bool:
         threads = [path.read_text() for path in Path(f"/proc/{self.pid}/task").glob("*/stat")]
         return all(text.rpartition(") ")[2].startswith("T") for text in threads)
@@ -115,6 +143,11 @@ class Running:
 
     def _collect(self, stream: IO[str], into: list[str]) -> None:
         for line in stream:
+            if not self._may_read.is_set():
+                self._has_stopped_reading.release()
+                self._may_read.wait()
+            if line == FILLER:
+                continue
             with self._news:
                 into.append(line.rstrip("\n"))
                 self._news.notify_all()
