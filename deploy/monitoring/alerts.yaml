@@ -110,6 +110,14 @@ groups:
           summary: "{{ $labels.job }} has critical checks: {{ $value }}."
           runbook: docs/guides/operate/monitoring.md#rostracheckscritical
 
+      - alert: RostraChecksNotRun
+        expr: max by (job) (rostra_catalog_unrun_checks_count{job=~"rostra.*"} > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nobody runs {{ $value }} checks of {{ $labels.job }}. Run rostra status."
+          runbook: docs/guides/operate/monitoring.md#rostrachecksnotrun
+
       - alert: RostraRegistrationsRefused
         expr: rostra_local_refused_entries{job=~"rostra.*"} > 0
         for: 10m

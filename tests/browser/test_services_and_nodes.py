@@ -235,7 +235,8 @@ def test_a_check_that_no_agent_runs_says_so(visitor: Visitor, agent: Deployment)
         operator.choose("scanner", operator.row("scanner"))
         expect(visitor.page.get_by_text("No agent runs this check.")).to_be_visible()
         expect(visitor.page.get_by_text("Reason: its node lacks the metadata external-node=true")).to_be_visible()
-        agent.api.register("runner-9", "127.0.0.10", Service={"Service": "rostra-external-checks"})
+        own = {"CheckID": "service:rostra-external-checks", "Name": "Runner", "ServiceID": "rostra-external-checks", "Status": "passing"}
+        agent.api.register("runner-9", "127.0.0.10", Service={"Service": "rostra-external-checks"}, Check=own)
         agent.api.register("office-9", "127.0.0.9", NodeMeta={"external-node": "true"})
         expect(visitor.page.get_by_text("Runner: runner-9")).to_be_visible()
     finally:

@@ -1653,3 +1653,73 @@ class Hit(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Hit: _TypeAlias = Hit  # noqa: Y015
+
+@_typing.final
+class CountUnrunChecksRequest(_message.Message):
+    """CountUnrunChecksRequest asks for the checks that nobody runs."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    READ_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter and time limit."""
+
+    @_builtins.property
+    def read(self) -> _common_pb2.ReadOptions:
+        """Consistency and blocking."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        read: _common_pb2.ReadOptions | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CountUnrunChecksRequest: _TypeAlias = CountUnrunChecksRequest  # noqa: Y015
+
+@_typing.final
+class CountUnrunChecksResponse(_message.Message):
+    """CountUnrunChecksResponse has their number, and the first in order of node and ID."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    META_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    CHECK_ID_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    count: _builtins.int
+    """Number of such checks that the token may read; 0 if the server has seen no runner since its start."""
+    node: _builtins.str
+    """Node of the first."""
+    check_id: _builtins.str
+    """ID of the first."""
+    reason: _builtins.str
+    """Why nobody runs the first."""
+    @_builtins.property
+    def meta(self) -> _common_pb2.ReadMeta:
+        """Freshness and index."""
+
+    def __init__(
+        self,
+        *,
+        meta: _common_pb2.ReadMeta | None = ...,
+        count: _builtins.int = ...,
+        node: _builtins.str = ...,
+        check_id: _builtins.str = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["check_id", b"check_id", "count", b"count", "meta", b"meta", "node", b"node", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CountUnrunChecksResponse: _TypeAlias = CountUnrunChecksResponse  # noqa: Y015

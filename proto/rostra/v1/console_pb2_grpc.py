@@ -78,6 +78,11 @@ class ConsoleServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_console__pb2.GetNodeImpactRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_console__pb2.GetNodeImpactResponse.FromString,
                 _registered_method=True)
+        self.CountUnrunChecks = channel.unary_unary(
+                '/rostra.v1.ConsoleService/CountUnrunChecks',
+                request_serializer=rostra_dot_v1_dot_console__pb2.CountUnrunChecksRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_console__pb2.CountUnrunChecksResponse.FromString,
+                _registered_method=True)
         self.ListLocks = channel.unary_unary(
                 '/rostra.v1.ConsoleService/ListLocks',
                 request_serializer=rostra_dot_v1_dot_console__pb2.ListLocksRequest.SerializeToString,
@@ -146,6 +151,13 @@ class ConsoleServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CountUnrunChecks(self, request, context):
+        """CountUnrunChecks counts the checks that nobody runs, in a datacenter that uses runners of external checks.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListLocks(self, request, context):
         """ListLocks returns the locked keys with the sessions that hold them.
         """
@@ -197,6 +209,11 @@ def add_ConsoleServiceServicer_to_server(servicer, server):
                     servicer.GetNodeImpact,
                     request_deserializer=rostra_dot_v1_dot_console__pb2.GetNodeImpactRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_console__pb2.GetNodeImpactResponse.SerializeToString,
+            ),
+            'CountUnrunChecks': grpc.unary_unary_rpc_method_handler(
+                    servicer.CountUnrunChecks,
+                    request_deserializer=rostra_dot_v1_dot_console__pb2.CountUnrunChecksRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_console__pb2.CountUnrunChecksResponse.SerializeToString,
             ),
             'ListLocks': grpc.unary_unary_rpc_method_handler(
                     servicer.ListLocks,
@@ -402,6 +419,33 @@ class ConsoleService(object):
             '/rostra.v1.ConsoleService/GetNodeImpact',
             rostra_dot_v1_dot_console__pb2.GetNodeImpactRequest.SerializeToString,
             rostra_dot_v1_dot_console__pb2.GetNodeImpactResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CountUnrunChecks(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.ConsoleService/CountUnrunChecks',
+            rostra_dot_v1_dot_console__pb2.CountUnrunChecksRequest.SerializeToString,
+            rostra_dot_v1_dot_console__pb2.CountUnrunChecksResponse.FromString,
             options,
             channel_credentials,
             insecure,

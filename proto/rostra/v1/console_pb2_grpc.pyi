@@ -51,6 +51,8 @@ class ConsoleServiceStub:
     """GetServiceHistory returns how many instances of a service were in each state over time."""
     GetNodeImpact: _grpc.UnaryUnaryMultiCallable[_console_pb2.GetNodeImpactRequest, _console_pb2.GetNodeImpactResponse]
     """GetNodeImpact returns which services would have how many usable instances left without a node."""
+    CountUnrunChecks: _grpc.UnaryUnaryMultiCallable[_console_pb2.CountUnrunChecksRequest, _console_pb2.CountUnrunChecksResponse]
+    """CountUnrunChecks counts the checks that nobody runs, in a datacenter that uses runners of external checks."""
     ListLocks: _grpc.UnaryUnaryMultiCallable[_console_pb2.ListLocksRequest, _console_pb2.ListLocksResponse]
     """ListLocks returns the locked keys with the sessions that hold them."""
     Find: _grpc.UnaryUnaryMultiCallable[_console_pb2.FindRequest, _console_pb2.FindResponse]
@@ -79,6 +81,8 @@ class ConsoleServiceAsyncStub(ConsoleServiceStub):
     """GetServiceHistory returns how many instances of a service were in each state over time."""
     GetNodeImpact: _aio.UnaryUnaryMultiCallable[_console_pb2.GetNodeImpactRequest, _console_pb2.GetNodeImpactResponse]  # type: ignore[assignment]
     """GetNodeImpact returns which services would have how many usable instances left without a node."""
+    CountUnrunChecks: _aio.UnaryUnaryMultiCallable[_console_pb2.CountUnrunChecksRequest, _console_pb2.CountUnrunChecksResponse]  # type: ignore[assignment]
+    """CountUnrunChecks counts the checks that nobody runs, in a datacenter that uses runners of external checks."""
     ListLocks: _aio.UnaryUnaryMultiCallable[_console_pb2.ListLocksRequest, _console_pb2.ListLocksResponse]  # type: ignore[assignment]
     """ListLocks returns the locked keys with the sessions that hold them."""
     Find: _aio.UnaryUnaryMultiCallable[_console_pb2.FindRequest, _console_pb2.FindResponse]  # type: ignore[assignment]
@@ -146,6 +150,14 @@ class ConsoleServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_console_pb2.GetNodeImpactResponse, _abc.Awaitable[_console_pb2.GetNodeImpactResponse]]:
         """GetNodeImpact returns which services would have how many usable instances left without a node."""
+
+    @_abc_1.abstractmethod
+    def CountUnrunChecks(
+        self,
+        request: _console_pb2.CountUnrunChecksRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_console_pb2.CountUnrunChecksResponse, _abc.Awaitable[_console_pb2.CountUnrunChecksResponse]]:
+        """CountUnrunChecks counts the checks that nobody runs, in a datacenter that uses runners of external checks."""
 
     @_abc_1.abstractmethod
     def ListLocks(

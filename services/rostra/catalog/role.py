@@ -38,6 +38,7 @@ from rostra.catalog.driver.author_gate import AuthorGate
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.duplicate_ids import Sender, refuse_duplicate_id
+from rostra.catalog.driver.kept_results import with_kept_results
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.log_time import LogTimeKeeper
 from rostra.catalog.driver.read_rounds import ReadRounds
@@ -184,6 +185,7 @@ class CatalogRole:
             hold_s=hold_s,
             rng=rng,
             admit=self._admit,
+            complete=lambda registration: with_kept_results(registration, self.driver.state.store),
             admits_author=self._authors.admits,
         )
         self.reads = ReadRounds(consensus, self.driver.applied, patience_s, hold_s=hold_s, rng=rng)
@@ -336,6 +338,7 @@ class CatalogRole:
                 tasks.create_task(self._authors.run(), name="catalog: authors")
                 tasks.create_task(self.reads.run(), name="catalog: reads")
                 tasks.create_task(self._tick(), name="catalog: clock")
+                tasks.create_task(self.console_servicer.unrun.measure(lambda: self.ready), name="catalog: checks that nobody runs")
                 tasks.create_task(self._keep_time(), name="catalog: time of the log")
                 tasks.create_task(self._say_alive(), name="catalog: still here")
                 tasks.create_task(self._parts.datacenters.follow(self.stream_servicer.tell_datacenters), name="catalog: datacenters")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
 import random
 from collections.abc import Callable
 from functools import partial
@@ -63,17 +62,17 @@ class CheckRuns:
         token_of: Callable[[str], str] = lambda check_id: "",
         refused: Callable[[str, str], None] = lambda check_id, reason: None,
         dialer: Dialer | None = None,
-        first_within_s: float = math.inf,
+        schedule: Schedule | None = None,
     ) -> None:
         """``token_of`` returns the secret of the token with which the target of an alias is read. ``refused`` is called instead of
-        ``observed`` if the ``dialer`` does not permit an address. ``first_within_s`` is the longest wait for a first run."""
+        ``observed`` if the ``dialer`` does not permit an address."""
         self._node = node
         self._token_of = token_of
         self._reader = reader
         self._observed = observed
         self._followed = followed
         self._refused = refused
-        self._schedule = Schedule(rng, first_within_s)
+        self._schedule = schedule or Schedule(rng)
         self._dialer = dialer or Dialer()
         self._checks: dict[str, _ActiveCheck] = {}
         self._group: asyncio.TaskGroup | None = None
@@ -110,6 +109,10 @@ class CheckRuns:
             self._checks[check_id] = followed
             if self._group is not None:
                 self._start_watch(check_id, followed)
+
+    def wake(self) -> None:
+        """Reads the schedule again, after the caller has changed it."""
+        self._changed.set()
 
     async def run(self) -> None:
         """Runs until it is cancelled."""

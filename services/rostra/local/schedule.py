@@ -7,17 +7,13 @@ one interval after the *end* of the last. So a check never runs twice at the sam
 from __future__ import annotations
 
 import heapq
-import math
 import random
 
 
 class Schedule:
     """Schedule of all checks, by their IDs."""
 
-    def __init__(self, rng: random.Random, first_within_s: float = math.inf) -> None:
-        """If ``first_within_s`` brings the first run of a check forward, its second run is at a random time instead."""
-        self._first_within_s = first_within_s
-        self._hurried: set[str] = set()
+    def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._heap: list[tuple[float, int, str]] = []
         self._turns: dict[str, tuple[int, float]] = {}
@@ -32,13 +28,10 @@ class Schedule:
 
     def add(self, check_id: str, interval_s: float, now: float) -> None:
         """Adds a check, or starts its schedule again."""
-        if self._first_within_s < interval_s:
-            self._hurried.add(check_id)
-        self._set(check_id, interval_s, now + self._rng.uniform(0.0, min(interval_s, self._first_within_s)))
+        self._set(check_id, interval_s, now + self._rng.uniform(0.0, interval_s))
 
     def remove(self, check_id: str) -> None:
         self._turns.pop(check_id, None)
-        self._hurried.discard(check_id)
 
     def due(self, now: float) -> list[str]:
         """Returns the checks to run now. Each of them is due again only after ``ended``."""
@@ -53,9 +46,7 @@ class Schedule:
         """Schedules the next run after the end of a run. Ignores a check that was removed during the run."""
         if check_id in self._turns:
             interval_s = self._turns[check_id][1]
-            pause_s = self._rng.uniform(self._first_within_s, interval_s) if check_id in self._hurried else interval_s
-            self._hurried.discard(check_id)
-            self._set(check_id, interval_s, now + pause_s)
+            self._set(check_id, interval_s, now + interval_s)
 
     def _set(self, check_id: str, interval_s: float, at: float) -> None:
         self._turn += 1

@@ -65,6 +65,10 @@ CASES: dict[str, tuple[list[str], list[str]]] = {
         [f"{CHECKS},status=critical 1; {CHECKS},status=critical,instance=b NaN"],
         [f"{CHECKS},status=critical 0; {CHECKS},status=passing 5"],
     ),
+    "RostraChecksNotRun": (
+        ["rostra_catalog_unrun_checks_count 2; rostra_catalog_unrun_checks_count,instance=b NaN"],
+        ["rostra_catalog_unrun_checks_count 0; rostra_catalog_unrun_checks_count,instance=b NaN"],
+    ),
     "RostraRegistrationsRefused": (["rostra_local_refused_entries 1"], ["rostra_local_refused_entries 0"]),
     "RostraCertificateEndsSoon": ([f"{SOON} 1"], [f"{SOON} 0; {LEFT} 130000"]),
     "RostraCertificateEnds": (

@@ -35,6 +35,8 @@ def test_a_runner_obeys_its_rules(tmp_path: Path) -> None:
         nothing_outside_allow_is_called(agent.api, targets, tmp_path)
         a_deleted_check_stays_deleted(agent.api, targets)
         a_critical_service_is_removed(agent.api, targets)
+        a_new_registration_keeps_the_result(agent.api, targets)
+        unrun_checks_are_counted(agent.api)
         assert bystander.calls == 0
         assert {node: shown(agent.api, node)["not_run_reason"] for node in others} == others
         assert 'passing; solo runs the check "port"' in agent.cli("explain", "http")
@@ -95,9 +97,9 @@ def nothing_outside_allow_is_called(api: Api, targets: Targets, folder: Path) ->
     register(api, "script", "warning", ScriptArgs=["touch", str(folder / "ran")])
     for number in range(len(definitions)):
         status, output = result(api, f"outside-{number}")
-        assert (status, output.partition(",")[0]) == ("warning", "Not run: external_checks.allow does not permit 127.0.0.1")
+        assert (status, output.partition(",")[0]) == ("critical", "Not run: external_checks.allow does not permit 127.0.0.1")
     assert shown(api, "outside-0")["not_run"]
-    assert result(api, "script") == ("warning", "Not run: script checks are not allowed on external nodes")
+    assert result(api, "script") == ("critical", "Not run: script checks are not allowed on external nodes")
     assert redirect.calls > 0
     assert outside.calls == 0
     assert not (folder / "ran").exists()
@@ -120,3 +122,23 @@ def a_critical_service_is_removed(api: Api, targets: Targets) -> None:
         register(api, node, HTTP=f"http://{sick.address}/", DeregisterCriticalServiceAfter=after)
     eventually(lambda: api.get("/v1/catalog/node/hasty").json()["Services"] == {}, SOON_S, "the node stays without its service")
     assert result(api, "patient")[0] == "critical"
+
+
+def a_new_registration_keeps_the_result(api: Api, targets: Targets) -> None:
+    address = targets.open().address
+    register(api, "cron", "", TCP=address, Interval="80000h")
+    assert result(api, "cron")[0] == "passing"
+    before = api.get("/v1/health/node/cron").json()
+    register(api, "cron", "", TCP=address, Interval="80000h")
+    assert api.get("/v1/health/node/cron").json() == before
+    register(api, "cron", "", HTTP=f"http://{targets.open(answer=None).address}/")
+    assert shown(api, "cron")["state"] == "critical", "a new definition has no result"
+
+
+def unrun_checks_are_counted(api: Api) -> None:
+    """Three are on the nodes of others, seven are outside ``allow``, and one is a script."""
+    register(api, "ttl", TTL="1h")
+    (verdict,) = (each for each in api.get("/v1/console/status").json()["verdicts"] if each["subject"] == "external")
+    assert verdict["state"] == "warning"
+    assert verdict["text"].startswith('Checks that nobody runs: 11. The first is "port" on ')
+    eventually(lambda: "rostra_catalog_unrun_checks_count 11" in api.get("/v1/agent/metrics?format=prometheus").text, 2 * SOON_S)

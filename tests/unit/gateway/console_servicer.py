@@ -75,6 +75,9 @@ class SmallConsole(ConsoleServiceServicer):
     async def GetServiceHistory(self, request: Any, context: Any) -> Any:
         return await self._answer(request, console.GetServiceHistoryResponse)
 
+    async def CountUnrunChecks(self, request: Any, context: Any) -> Any:
+        return console.CountUnrunChecksResponse()
+
     async def GetNodeImpact(self, request: Any, context: Any) -> Any:
         return await self._answer(request, console.GetNodeImpactResponse)
 

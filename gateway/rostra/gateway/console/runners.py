@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.runners import RUNNER_SERVICE, is_runner, passing_runners
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, forbidden
+from rostra.v1.console_pb2 import CountUnrunChecksResponse
 
 
 def of_runners(runners: Sequence[ServiceInstance], *, sees_all: bool) -> Verdict | None:
@@ -24,4 +25,13 @@ def of_runners(runners: Sequence[ServiceInstance], *, sees_all: bool) -> Verdict
         State.WARNING,
         f"No runner {' or '.join(idle[:MOST_NAMES])} passes, so external nodes keep their last status.",
         f"Start a runner, or end its maintenance. rostra explain {RUNNER_SERVICE} shows what is wrong with each.",
+    )
+
+
+def of_unrun(unrun: CountUnrunChecksResponse) -> Verdict:
+    """The verdict if some checks are not run."""
+    return Verdict(
+        State.WARNING,
+        f'Checks that nobody runs: {unrun.count:,}. The first is "{unrun.check_id}" on {unrun.node}: {unrun.reason}.',
+        "Mend that reason, or delete the check. rostra explain SERVICE has the reason for each check.",
     )

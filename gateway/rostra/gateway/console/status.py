@@ -21,7 +21,7 @@ from rostra.common.model.servers import is_server
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import LAN
 from rostra.common.role_clients.secrets import RecoveryMark
-from rostra.errors import PermissionDenied, RostraError, Unavailable
+from rostra.errors import PermissionDenied, RostraError, Unavailable, Unsupported
 from rostra.gateway.api.base.rights import UNCHECKED
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console import verdicts
@@ -30,7 +30,7 @@ from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
-from rostra.gateway.console.runners import of_runners
+from rostra.gateway.console.runners import of_runners, of_unrun
 from rostra.gateway.console.situation import ANSWER_S, Situation, visible
 from rostra.gateway.console.split_servers import of_disks, of_older_agents
 from rostra.gateway.console.troubles import Sight, of_refusal, of_troubles
@@ -126,14 +126,24 @@ class Status(Subject):
         return verdicts.of_servers(cluster, self._backends.unreached(), is_secure=self._settings.is_secure_cluster)
 
     async def _of_runners(self, request: Request) -> Verdict | None:
-        """None without runners, and if no server answers: most clusters have none, and another verdict names the outage."""
+        """None if no runners are used, and if no server answers: most clusters have none, and another verdict names the outage."""
         if request.rights is UNCHECKED or not self._backends.reader.contact.known_leader:
             return None
         try:
             (view,) = (await self._backends.reader.read(request.rights.see((RUNNERS,)), Consistency.STALE, timeout_s=ANSWER_S)).views
         except RostraError:
             return None
-        return of_runners([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
+        runners = of_runners([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                unrun = await self._backends.console.count_unrun_checks(ReadOptions(consistency=Consistency.STALE))
+        except Unsupported:
+            return runners and msgspec.structs.replace(runners, text=f"{runners.text} The server is too old to count unrun checks.")
+        except (RostraError, TimeoutError):
+            return runners and verdicts.merged(runners, verdicts.unanswered("no server has counted the checks that nobody runs"))
+        if not unrun.count:
+            return runners
+        return of_unrun(unrun) if runners is None else verdicts.merged(runners, of_unrun(unrun))
 
     async def _of_services(self, processes: Sequence[NodeProcess], hidden: Sequence[str]) -> Verdict:
         return verdicts.forbidden(AGENT_READ) if "agent" in hidden else verdicts.of_services(processes)

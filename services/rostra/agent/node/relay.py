@@ -22,12 +22,13 @@ from rostra.agent.config.roles import CLIENT_ROLES, SERVER_ROLES
 from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
+from rostra.agent.node.isolation import Isolation
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
 from rostra.common.durable import replace_file
 from rostra.common.model.identity import Identity
 from rostra.common.model.processes import DOWN_TAG, ProcessState
-from rostra.common.model.troubles import TROUBLE_TAG, trouble_tag
+from rostra.common.model.troubles import NO_SERVER, TROUBLE_TAG, Trouble, trouble_tag
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.gossip import LAN, WAN, GossipClient
@@ -109,6 +110,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
     ) -> None:
         self._own = own
         self._gossip = gossip
+        self._isolation = Isolation(gossip, identity.name, identity.datacenter)
         self._folder = folder
         self._channel_to = channel_to
         self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
@@ -266,6 +268,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def _announce(self) -> None:
         """A failure is tried again at the next look."""
+        of_local = {each.kind for process in self._roster.processes if "local" in process.roles for each in troubles_of(process)}
+        await self._isolation.look(asyncio.get_running_loop().time(), is_stale="stale_views" in of_local)
         for pool in self._pools:
             with contextlib.suppress(RostraError):
                 await self._announce_in(pool)
@@ -273,6 +277,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
     async def _announce_in(self, pool: str) -> None:
         """Leaves out troubles while the tags are too long together: the servers depend on the tags for roles and hosts."""
         troubles = [each for process in self._roster.processes for each in troubles_of(process)] if pool == LAN else []
+        if pool == LAN and self._isolation.is_told:
+            troubles.append(Trouble(NO_SERVER))
         value = trouble_tag(troubles)
         while True:
             tags = self.first_tags[pool] | ({TROUBLE_TAG: value} if value else {})

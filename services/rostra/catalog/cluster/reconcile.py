@@ -17,12 +17,15 @@ from rostra.catalog.store.store import Store, fold
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import down_roles
+from rostra.common.model.runners import RUNNER_CHECK
 from rostra.common.model.servers import CLIENT_ROLE, ROLE_TAG, SERVER_ROLE, consul_service, is_rostra_agent, is_server, tagged_addresses
+from rostra.common.model.troubles import reaches_no_server
 
 HEALTH_NAME: Final = "Serf Health Status"
 ALIVE_OUTPUT: Final = "Agent alive and reachable"
 FAILED_OUTPUT: Final = "Agent not live or unreachable"
 UNCHECKED_OUTPUT: Final = "Agent alive, but its local role does not run: nobody runs its checks"
+ISOLATED_OUTPUT: Final = "This runner gossips, but reaches no server."
 
 ALWAYS_REMOVED: Final = 1
 """This many removals at once are always allowed: in a catalog of two nodes, one is already half."""
@@ -36,6 +39,7 @@ class ReconciliationKind(enum.Enum):
     ALIVE = "joined, marking health alive"
     FAILED = "failed, marking health critical"
     UNCHECKED = "runs no checks, marking health critical"
+    ISOLATED = "reaches no server, marking its runner critical"
     MISSING = "is not alive in gossip, marking health critical"
     LEFT = "left, deregistering"
     REAPED = "reaped, deregistering"
@@ -74,6 +78,7 @@ def reconcile(
             continue
         match member.status:
             case MemberStatus.ALIVE:
+                yield from _isolated_runner(store, member)
                 change = _alive(store, member, datacenter)
             case _ if _is_succeeded(store, member, named, datacenter):
                 change = None
@@ -147,6 +152,16 @@ def _alive(store: Store, member: Member, datacenter: str) -> Reconciliation | No
     skip_node_update = is_known or old is None
     command = Registration(node, skip_node_update=skip_node_update, service=service, checks=(check,))
     return Reconciliation(kind, member.name, command)
+
+
+def _isolated_runner(store: Store, member: Member) -> Iterator[Reconciliation]:
+    """Fails the check of a runner that cannot write results, so that the others take its share. Its agent restores the check."""
+    check = store.checks.get((fold(member.name), RUNNER_CHECK))
+    if check is None or check.status is HealthStatus.CRITICAL or not reaches_no_server(member.tags):
+        return
+    if (node := _known(store, member)) is not None:
+        failed = replace(check, node=node.name, status=HealthStatus.CRITICAL, output=ISOLATED_OUTPUT)
+        yield Reconciliation(ReconciliationKind.ISOLATED, member.name, Registration(node, skip_node_update=True, checks=(failed,)))
 
 
 def _node(old: Node | None, member: Member) -> Node:

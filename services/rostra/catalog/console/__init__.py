@@ -11,6 +11,7 @@
 ``finder``     the best hits for a text; pure
 ``locks``      locked keys with their sessions; pure
 ``external``   the runner of each check of an external node; pure
+``unrun``      counts the checks that nobody runs
 ``scans``      goes through instances and keys in slices
 ``messages``   rows as messages
 """

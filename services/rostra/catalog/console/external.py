@@ -39,8 +39,11 @@ class Assignments:
         if reason := self._obstacle(node, check):
             return Assignment(not_run_reason=reason)
         runner = runner_of(node, self._groups)
-        refusal = check.output.removeprefix(NOT_RUN)[:MAX_REASON] if check.output.startswith(NOT_RUN) else ""
-        return Assignment(runner if sees_service(self._caller, runner, RUNNER_SERVICE) else "", refusal)
+        return Assignment(runner if sees_service(self._caller, runner, RUNNER_SERVICE) else "", _refusal(check))
+
+    def why_not_run(self, node: Node, check: Check) -> str:
+        """Returns the reason for a check that has a definition, without the cost of finding its runner; empty: it is run."""
+        return self._obstacle(node, check) or _refusal(check)
 
     def _obstacle(self, node: Node, check: Check) -> str:
         if not any(getattr(check.definition, field) for field in RUN_KINDS):
@@ -58,6 +61,10 @@ class Assignments:
     @cached_property
     def _groups(self) -> Groups:
         return passing_runners(self._store.instances(RUNNER_SERVICE))
+
+
+def _refusal(check: Check) -> str:
+    return check.output.removeprefix(NOT_RUN)[:MAX_REASON] if check.output.startswith(NOT_RUN) else ""
 
 
 def is_of_program(store: Store, node: Node) -> bool:

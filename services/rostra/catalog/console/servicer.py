@@ -32,6 +32,7 @@ from rostra.catalog.console.messages import (
 from rostra.catalog.console.overview import MAX_PROBLEMS, Problems, gone_services, well_since_ms
 from rostra.catalog.console.rows import NodeRow
 from rostra.catalog.console.scans import has_too_many_keys, instances, search
+from rostra.catalog.console.unrun import UnrunChecks
 from rostra.catalog.console.window import R, Selected, Selection, row_limit
 from rostra.catalog.discovery import reads as queries
 from rostra.catalog.serving.datacenters import in_any_datacenter
@@ -68,6 +69,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     def __init__(self, parts: CatalogParts, members: Callable[[], Mapping[str, Member]]) -> None:
         super().__init__(parts)
         self._kept = KeptRows(lambda: self._state, members)
+        self.unrun = UnrunChecks(lambda: self._state.store)
 
     def sweep(self, now: float) -> None:
         """Frees what nobody has asked for in the last minutes."""
@@ -181,6 +183,13 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         services = await self._kept.of(caller, time.monotonic()).services()
         found = [row async for row in instances(self._state.store, caller, service="", node=fold(request.node))]
         return console_pb2.GetNodeImpactResponse(meta=meta, services=map(impact_to_proto, impact_of(found, services)))
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def CountUnrunChecks(self, request: console_pb2.CountUnrunChecksRequest, context: Any) -> console_pb2.CountUnrunChecksResponse:
+        meta, caller = await self._read(request.header, request.read, HEALTH)
+        answer = await self.unrun.count(caller)
+        answer.meta.CopyFrom(meta)
+        return answer
 
     @in_any_datacenter(ConsoleServiceStub)
     async def ListLocks(self, request: console_pb2.ListLocksRequest, context: Any) -> console_pb2.ListLocksResponse:

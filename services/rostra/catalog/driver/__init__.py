@@ -1,6 +1,7 @@
 """The asyncio shell of the state machine: the way of a command to the log and back.
 
 ``duplicate_ids``   refuses a write that takes the name or the ID of another machine, before it is in the log
+``kept_results``    puts a runner's result into the registration of an unchanged check, before it is in the log
 ``command_writer``  proposes commands to consensus, and answers them when this catalog has applied them
 ``author_gate``     whether commands get their author
 ``driver``          receives committed entries from consensus and applies them; ``discarded`` frees old keys

@@ -20,6 +20,7 @@ from rostra.catalog.core.results import CommandOutcome, Results, reused_id
 from rostra.catalog.driver.read_rounds import NO_CONSENSUS
 from rostra.catalog.metrics import write_applied
 from rostra.common.model.authors import UNKNOWN, Author
+from rostra.common.model.catalog import Registration
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import EncodedCommand, check_command, check_size, encode_command, with_author
 from rostra.common.model.consensus import Committed
@@ -98,7 +99,8 @@ class CommandWriter:
     """The pending writes of this catalog.
 
     ``results`` returns the remembered outcomes. ``patience_s`` returns how long to wait for a leader, given the hold time.
-    ``admit`` raises an error for a command that must not be proposed. ``admits_author``: whether the log gets the author of a write."""
+    ``admit`` raises an error for a command that must not be proposed. ``admits_author``: whether the log gets the author of a write.
+    ``complete`` fills in a registration from the present state."""
 
     def __init__(
         self,
@@ -110,7 +112,9 @@ class CommandWriter:
         rng: random.Random,
         admit: Callable[[Command, Author], None],
         admits_author: Callable[[Author], bool] = lambda author: False,
+        complete: Callable[[Registration], Registration] = lambda registration: registration,
     ) -> None:
+        self._complete = complete
         self._admits_author = admits_author
         self._consensus = consensus
         self._admit = admit
@@ -189,6 +193,8 @@ class CommandWriter:
         deadline = asyncio.get_running_loop().time() + timeout_s
         write = self._writes.get(request_id)
         if write is None:
+            if isinstance(command, Registration):
+                command = self._complete(command)
             write = self._add(_Write(self._encode(command, request_id, author), deadline, only_in_term, is_named))
         elif subject_of(write.encoded.command) != _subject_in_log(command):
             raise reused_id()

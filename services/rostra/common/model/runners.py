@@ -12,6 +12,8 @@ from rostra.common.model.topics import Topic, TopicKind
 
 RUNNER_SERVICE: Final = "rostra-external-checks"
 """Each runner has this service. Its tag, if any, is the runner's group."""
+RUNNER_CHECK: Final = f"service:{RUNNER_SERVICE}"
+RUNNER_CHECK_NAME: Final = "Runner"
 RUNNERS: Final = Topic(TopicKind.SERVICE, RUNNER_SERVICE)
 RUN_KINDS: Final = ("http", "tcp", "udp", "grpc", "h2ping")
 """The kinds of checks that runners run, as fields of ``CheckDefinition``."""
@@ -31,8 +33,12 @@ def group_of(node: Node) -> str:
 
 
 def is_runner(instance: ServiceInstance) -> bool:
-    """Whether it has the exact name. The catalog ignores the case of names, but the rules that reserve this one do not."""
-    return instance.service.name == RUNNER_SERVICE
+    """Whether it has the exact name, and the check that a runner gives itself. Another service of that name would run no checks.
+
+    The catalog ignores the case of names, but the rules that reserve this one do not.
+    """
+    has_check = any((each.check_id, each.name) == (RUNNER_CHECK, RUNNER_CHECK_NAME) for each in instance.checks)
+    return has_check and instance.service.name == RUNNER_SERVICE
 
 
 def passing_runners(instances: Iterable[ServiceInstance]) -> Groups:

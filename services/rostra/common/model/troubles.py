@@ -16,6 +16,8 @@ TROUBLE_TAG: Final = "trouble"
 """``trouble=clock_off,namesake:web-1``. A node without troubles has no such tag."""
 MAX_TAG_CHARACTERS: Final = 160
 """All tags of a member share 512 bytes."""
+NO_SERVER: Final = "no_server"
+"""Only in the tag: what the other nodes are told of ``stale_views`` (``rostra.agent.node.isolation``)."""
 _WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.")
 
 
@@ -63,6 +65,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         True,
         "A read through the port that the server announces fails, so other nodes cannot use this server.",
         "Check -advertise and -catalog of the process with consensus. Its log, and rostra status on that server, have the error.",
+    ),
+    NO_SERVER: Kind(
+        "network",
+        False,
+        "The node gossips, but reaches no server that has a leader. So its checks keep an old status, and dead instances may stay in DNS.",
+        "Open the server port (by default 8300) for that node, or stop its agent. rostra status there has the last error.",
     ),
     "name_taken": Kind(
         "identity",
@@ -208,7 +216,7 @@ KINDS: Final[Mapping[str, Kind]] = {
     "runner_full": Kind(
         "external",
         False,
-        "A runner has more checks of external nodes than it may run, so some keep their last status.",
+        "A runner has more checks of external nodes than it may run, so some are not run.",
         "Add a runner to its group.",
     ),
     "runner_refused": Kind(
@@ -246,6 +254,11 @@ def troubles_in(tags: Mapping[str, str]) -> list[Trouble]:
     """The troubles that a member with these tags reports."""
     parts = (part.partition(":") for part in tags.get(TROUBLE_TAG, "").split(",") if part)
     return [Trouble(kind, unquote(about)) for kind, _, about in parts]
+
+
+def reaches_no_server(tags: Mapping[str, str]) -> bool:
+    """Whether a member with these tags reports ``NO_SERVER``."""
+    return any(each.kind == NO_SERVER for each in troubles_in(tags))
 
 
 def reports_troubles(tags: Mapping[str, str]) -> bool:

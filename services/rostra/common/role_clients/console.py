@@ -59,6 +59,10 @@ class ConsoleClient(ServerClient):
         request = console_pb2.GetNodeImpactRequest(node=node)
         return await self._ask("GetNodeImpact", request, options, console_pb2.GetNodeImpactResponse)
 
+    async def count_unrun_checks(self, options: ReadOptions = DEFAULT) -> console_pb2.CountUnrunChecksResponse:
+        """The number of checks that nobody runs, and the first of them."""
+        return await self._ask("CountUnrunChecks", console_pb2.CountUnrunChecksRequest(), options, console_pb2.CountUnrunChecksResponse)
+
     async def list_locks(self, request: console_pb2.ListLocksRequest, options: ReadOptions = DEFAULT) -> console_pb2.ListLocksResponse:
         """The locked keys with the sessions that hold them."""
         return await self._ask("ListLocks", request, options, console_pb2.ListLocksResponse)

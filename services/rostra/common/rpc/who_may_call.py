@@ -246,6 +246,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "ListInstances": _everywhere(Token("node:read, service:read"), "GET /v1/console/instances", READ),
         "ListChanges": _everywhere(Token("the rights to read each record"), "GET /v1/console/changes", READ),
         "GetServiceHistory": _everywhere(Token("node:read, service:read"), "GET /v1/console/history", READ),
+        "CountUnrunChecks": _everywhere(Token("the rights to read each record"), "GET /v1/console/status", READ),
         "GetNodeImpact": _everywhere(Token("the rights to read each record"), "GET /v1/console/impact", READ),
         "ListLocks": _everywhere(Token("key:read, session:read"), "GET /v1/console/locks", READ),
         "Find": _everywhere(Token("the rights to read each record"), "GET /v1/console/find", READ),

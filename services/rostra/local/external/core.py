@@ -24,9 +24,9 @@ MAX_CHECKS: Final = 2000
 
 
 class Result(Struct, frozen=True):
-    """``status`` is None for a refused check, which keeps the status that the catalog has."""
+    """What a run or a refusal has found."""
 
-    status: HealthStatus | None
+    status: HealthStatus
     output: str
 
 
@@ -43,6 +43,10 @@ class Tracked(Struct, eq=False):
     """No result was noted yet. The first output is written at once."""
     is_refused: bool = False
     is_writing: bool = False
+    sent_status: HealthStatus | None = None
+    """The new status that this runner has sent, until the catalog shows a change of status."""
+    disputed_at: float = -math.inf
+    """When the check last ran early because of another writer's result."""
     output_at: float = math.inf
     """When a new output is written even without a new status."""
     retry_at: float = 0.0
@@ -57,11 +61,11 @@ class Tracked(Struct, eq=False):
         """The catalog's record with the last result."""
         if self.result is None:
             return self.stored
-        return replace(self.stored, status=self.result.status or self.stored.status, output=self.result.output)
+        return replace(self.stored, status=self.result.status, output=self.result.output)
 
     @property
     def has_new_status(self) -> bool:
-        return self.result is not None and self.result.status not in (None, self.stored.status)
+        return self.result is not None and self.result.status is not self.stored.status
 
     def is_due(self, now: float) -> bool:
         if self.result is None or now < self.retry_at:
@@ -83,6 +87,8 @@ class ExternalState:
         self.checks: dict[str, Tracked] = {}
         self.left_out: dict[str, None] = {}
         """The checks beyond the limit, in the order in which they get a free place."""
+        self.overwritten: set[str] = set()
+        """The checks whose status another writer has changed. The caller takes them out, and runs them early."""
         self.discard_output = False
         self._update_interval_s = update_interval_s
         self._output_max_size = min(output_max_size, MAX_OUTPUT_BYTES)
@@ -105,6 +111,7 @@ class ExternalState:
             self._of_node[node] = list(found)
         for key, check in found.items():
             if key in self.checks:
+                self._notice_other_writer(key, check, now)
                 _update(self.checks[key], check)
             else:
                 self.checks[key] = Tracked(check, CheckState(check, check))
@@ -114,7 +121,9 @@ class ExternalState:
                 self.left_out[key] = None
         runs += self._fill_places()
         for key in found.keys() & self.left_out.keys():
-            self.refuse(key, f"its runner already has {self._max_checks:,} checks", now)
+            # The restart of one runner can overfill another. That must not take sound instances out of DNS.
+            status = HealthStatus.CRITICAL if found[key].status is HealthStatus.CRITICAL else HealthStatus.WARNING
+            self.refuse(key, f"its runner already has {self._max_checks:,} checks", now, status)
         return runs
 
     def observe(self, key: str, status: HealthStatus, output: str, now: float) -> None:
@@ -127,16 +136,31 @@ class ExternalState:
             kept = "" if self.discard_output else output.encode(errors="replace")[:limit].decode(errors="ignore")
             self._note(tracked, Result(new_status, kept), now)
 
-    def refuse(self, key: str, reason: str, now: float) -> None:
-        """Notes that a check was not run. It keeps its status, and its output says why."""
+    def refuse(self, key: str, reason: str, now: float, status: HealthStatus = HealthStatus.CRITICAL) -> None:
+        """Notes that a check was not run. Its output says why. This counts as no failure, so it removes no service."""
         tracked = self.checks[key]
         tracked.is_refused = True
         tracked.counts = CheckState(tracked.stored, tracked.stored)
-        self._note(tracked, Result(None, f"{NOT_RUN}{reason}"), now)
+        self._note(tracked, Result(status, f"{NOT_RUN}{reason}"), now)
 
     def due(self, now: float) -> list[Tracked]:
         """Returns the checks to write, those with a new status first."""
         return sorted((each for each in self.checks.values() if each.is_due(now)), key=lambda each: not each.has_new_status)
+
+    def _notice_other_writer(self, key: str, check: Check, now: float) -> None:
+        """Asks for an early run after a registration. After a result it asks once in an interval, because two runners may disagree."""
+        tracked = self.checks[key]
+        if check.status is tracked.stored.status:
+            return
+        is_own = check.status is tracked.sent_status
+        tracked.sent_status = None
+        if is_own:
+            return
+        if not (check.output or self.discard_output):
+            self.overwritten.add(key)
+        elif now - tracked.disputed_at >= max(check.definition.interval_s, INTERVAL_MIN_S):
+            tracked.disputed_at = now
+            self.overwritten.add(key)
 
     def _note(self, tracked: Tracked, result: Result, now: float) -> None:
         is_urgent = tracked.is_first or tracked.is_refused != tracked.stored.output.startswith(NOT_RUN)

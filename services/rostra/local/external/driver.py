@@ -15,7 +15,7 @@ from prometheus_client import Gauge
 from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
+from rostra.common.model.runners import NOT_RUN, RUNNER_CHECK, RUNNER_CHECK_NAME, RUNNER_SERVICE, RUNNERS
 from rostra.common.model.topics import NODES, Topic, TopicKind, node_key
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.rpc.caller import acting_for
@@ -26,6 +26,7 @@ from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE
 from rostra.local.external.core import ExternalState
+from rostra.local.external.hurry import HurriedSchedule
 from rostra.local.external.reporter import Reporter
 from rostra.local.external.rules import AllowList, asks_for_runner
 from rostra.local.external.share import Share
@@ -37,8 +38,6 @@ from rostra.views.view import View
 
 log = logging.getLogger("rostra.local")
 
-FIRST_RUN_S: Final = 1.0
-"""A check runs within this time after the runner has got it. Its last run at another runner may be a whole interval ago."""
 WATCH_S: Final = 60.0
 """After this time a watch begins again, with the agent's present token."""
 TICK_S: Final = 1.0
@@ -71,6 +70,7 @@ class ExternalDriver:
         self._reader = reader
         self._servers = servers
         self._reporter = Reporter(state, writer, servers, settings.token, self._confirm_share)
+        self._schedule = HurriedSchedule(rng)
         self._runs = CheckRuns(
             settings.node,
             reader,
@@ -79,7 +79,7 @@ class ExternalDriver:
             followed=self._observe,
             refused=lambda key, reason: state.refuse(key, printable(reason), _now()),
             dialer=Dialer(permits=AllowList(settings.allow).permits),
-            first_within_s=FIRST_RUN_S,
+            schedule=self._schedule,
         )
         self._share = Share(settings.node, settings.group, ())
         self._is_share_applied = asyncio.Event()
@@ -180,6 +180,11 @@ class ExternalDriver:
     def _set_checks(self, node: str, checks: Sequence[Check]) -> None:
         for key, check in self.state.set_node(node, checks, _now()):
             self._runs.follow(key, check, CHECK_OUTPUT_MAX_SIZE)
+            if check is not None:  # its last run at another runner may be a whole interval ago
+                self._schedule.hurry(key, _now(), is_urgent=not check.output or check.output.startswith(NOT_RUN))
+        while self.state.overwritten:
+            self._schedule.hurry(self.state.overwritten.pop(), _now(), is_urgent=True)
+            self._runs.wake()
 
     def _drop(self, node: str) -> None:
         self._watches.pop(node).cancel()
@@ -201,7 +206,7 @@ class ExternalDriver:
         if self._is_token_unknown:
             status, output = HealthStatus.CRITICAL, "external_checks.token does not exist."
         service = Service(RUNNER_SERVICE, RUNNER_SERVICE, tags=(self._settings.group,) if self._settings.group else ())
-        return Group("external_checks", [(service, [stated_check(f"service:{RUNNER_SERVICE}", "Runner", status, output)])])
+        return Group("external_checks", [(service, [stated_check(RUNNER_CHECK, RUNNER_CHECK_NAME, status, output)])])
 
     def _report(self) -> None:
         checks, left_out = self.state.checks.values(), len(self.state.left_out)

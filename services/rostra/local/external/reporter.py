@@ -92,6 +92,8 @@ class Reporter:
     async def _write_result(self, tracked: Tracked) -> None:
         check, result, has_new_status = tracked.wanted, tracked.result, tracked.has_new_status
         tracked.is_writing = True
+        if has_new_status:
+            tracked.sent_status = check.status
         if await self._write(tracked, check):
             if tracked.result is result:
                 tracked.result, tracked.output_at = None, math.inf

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.common.model.catalog import SERF_HEALTH, Node, ServiceInstance
-from rostra.common.model.runners import Groups, is_marked_external, passing_runners, runner_of
+from rostra.common.model.runners import Groups, is_marked_external, is_runner, passing_runners, runner_of
 
 
 class Share:
@@ -14,7 +14,7 @@ class Share:
 
     def __init__(self, name: str, group: str, runners: Sequence[ServiceInstance]) -> None:
         self._name = name.lower()
-        own = next((each for each in runners if each.node.name.lower() == self._name), None)
+        own = next((each for each in runners if is_runner(each) and each.node.name.lower() == self._name), None)
         self.is_listed = own is not None
         self.gossip_index = next((each.modify_index for each in own.checks if each.check_id == SERF_HEALTH), 0) if own else 0
         """Changes if gossip has failed this runner, even if it has recovered since."""

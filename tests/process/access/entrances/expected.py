@@ -56,6 +56,7 @@ FILTERED: Final = frozenset({
     "KeyValueService/WatchKeys", "KeyValueService/StreamTransaction", "SessionService/ListSessions", "QueryService/ListQueries",
     "QueryService/ExecuteQuery", "ConsoleService/GetOverview", "ConsoleService/ListServiceHealth", "ConsoleService/ListNodeHealth",
     "ConsoleService/ListInstances", "ConsoleService/ListChanges", "ConsoleService/GetServiceHistory", "ConsoleService/GetNodeImpact",
+    "ConsoleService/CountUnrunChecks",
     "ConsoleService/ListLocks", "ConsoleService/Find", "AgentService/ListLocalServices", "AgentService/ListLocalChecks",
     "EventService/WatchEvents", "DnsService/Explain", "GossipService/ListMembers", "GossipService/ListCoordinates",
     "AggregatedDiscoveryService/StreamAggregatedResources", "GET /v1/agent/refused", "AgentService/ListRefusedEntries",

@@ -10,7 +10,9 @@ import pytest
 from google.protobuf.message import Message
 from grpc import aio
 
+from rostra.common.model.catalog import Check, CheckDefinition, Node, Registration, Service
 from rostra.common.model.key_history import HistoryChange
+from rostra.common.model.runners import RUNNER_CHECK, RUNNER_CHECK_NAME, RUNNER_SERVICE
 from rostra.common.rpc.caller import acting_for
 from rostra.v1 import (
     acl_pb2,
@@ -130,6 +132,7 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "ListInstances": {"node": "n1"},
     "ListChanges": {},
     "GetServiceHistory": {"service": "web"},
+    "CountUnrunChecks": {},
     "GetNodeImpact": {"node": "n1"},
     "ListLocks": {},
     "Find": {"query": "web"},
@@ -198,6 +201,10 @@ def _says(value: Any) -> bool:
 @pytest.mark.parametrize("method", sorted(METHODS.keys() - OPEN.keys()))
 async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, method: str) -> None:
     assert method in REQUESTS, "a new method needs a request here, or a reason in OPEN"
+    if method == "CountUnrunChecks":
+        checks = Check("", RUNNER_CHECK, RUNNER_CHECK_NAME), Check("", "port", "port", definition=CheckDefinition(tcp="db:1"))
+        service = Service(RUNNER_SERVICE, RUNNER_SERVICE)
+        await world.role.writes.write(Registration(Node("runner", "10.0.0.9"), service=service, checks=checks))
     before = world.role.driver.state.applied_index
     try:
         refused = await first_answer(world, method)

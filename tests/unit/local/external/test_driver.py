@@ -17,7 +17,7 @@ from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.store import Store
 from rostra.common.model.catalog import EXTERNAL_NODE, Check, CheckDefinition, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.keys import Transaction
-from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
+from rostra.common.model.runners import RUNNER_CHECK, RUNNER_CHECK_NAME, RUNNER_SERVICE, RUNNERS
 from rostra.common.model.topics import NODES, Entry, Topic, TopicKind
 from rostra.common.telemetry import troubles
 from rostra.errors import NoLeader
@@ -55,7 +55,8 @@ class Servers:
 
     def set_gossip(self, status: HealthStatus) -> None:
         service, check = Service(RUNNER_SERVICE, RUNNER_SERVICE), Check("", "serfHealth", "", status)
-        register(self.store, self.moment(), Registration(Node("runner", ""), service=service, checks=(check,)))
+        own = Check("", RUNNER_CHECK, RUNNER_CHECK_NAME, PASSING, service_id=RUNNER_SERVICE)
+        register(self.store, self.moment(), Registration(Node("runner", ""), service=service, checks=(check, own)))
 
     def publish(self) -> None:
         node = self.store.node("db")
@@ -168,3 +169,23 @@ async def test_a_check_that_is_left_out_is_a_trouble_and_removes_no_service() ->
         await asyncio.sleep(10)
         assert "runner_full" in [each.kind for each in troubles.present()]
     assert servers.store.services_on("db")
+
+
+@in_virtual_time
+async def test_a_check_runs_at_once_after_each_registration_that_changes_its_status() -> None:
+    async with running(servers := Servers(PORT)):
+        for _ in range(3):
+            await asyncio.sleep(10)
+            assert servers.statuses == [CRITICAL]
+            servers.register(PORT)
+            servers.publish()
+
+
+@in_virtual_time
+async def test_the_result_of_another_runner_is_disputed_once_in_an_interval() -> None:
+    async with running(servers := Servers(PORT)):
+        for expected in (CRITICAL, CRITICAL, PASSING):
+            await asyncio.sleep(10)
+            assert servers.statuses == [expected]
+            servers.register(replace(PORT, output="it answers me"))
+            servers.publish()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rostra.common.model.catalog import EXTERNAL_NODE, Check, CheckDefinition, HealthStatus, Node, Service, ServiceInstance
-from rostra.common.model.runners import RUNNER_SERVICE, runner_of
+from rostra.common.model.runners import RUNNER_CHECK, RUNNER_CHECK_NAME, RUNNER_SERVICE, runner_of
 from rostra.local.external.rules import AllowList, refusal_of
 from rostra.local.external.share import Share
 
@@ -56,7 +56,8 @@ def test_what_acts_on_the_runners_machine_is_refused(definition: CheckDefinition
 
 
 def runner(name: str, *tags: str, status: HealthStatus = HealthStatus.PASSING) -> ServiceInstance:
-    return ServiceInstance(Node(name, ""), Service(RUNNER_SERVICE, RUNNER_SERVICE, tags=tags), (Check(name, "serfHealth", "", status),))
+    checks = Check(name, "serfHealth", "", status), Check(name, RUNNER_CHECK, RUNNER_CHECK_NAME, HealthStatus.PASSING)
+    return ServiceInstance(Node(name, ""), Service(RUNNER_SERVICE, RUNNER_SERVICE, tags=tags), checks)
 
 
 def shares(*runners: ServiceInstance) -> list[set[str]]:

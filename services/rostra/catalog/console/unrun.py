@@ -1,0 +1,70 @@
+"""Counts the checks that nobody runs, in a datacenter that uses runners. In any other, a program may write their results."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import Final
+
+from prometheus_client import Gauge
+
+from rostra.catalog.console.external import Assignments
+from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.visibility import sees_check
+from rostra.common.access.caller import Caller, unrestricted
+from rostra.common.beats import next_beat
+from rostra.common.model.catalog import Check
+from rostra.common.model.check_kinds import CHECK_KINDS, NO_DEFINITION
+from rostra.common.model.runners import RUNNER_SERVICE, is_runner
+from rostra.common.rpc.time_slices import begin_request, in_slices
+from rostra.v1.console_pb2 import CountUnrunChecksResponse
+
+MEASURE_S: Final = 10.0
+ESM_SERVICE: Final = "consul-esm"
+
+_UNRUN: Final = Gauge(
+    "rostra_catalog_unrun_checks_count", "Checks that nobody runs, if the datacenter uses runners. NaN until the catalog has caught up"
+)
+
+
+class UnrunChecks:
+    """Remembers that there were runners after the last one has left, until this process exits or consul-esm replaces them."""
+
+    def __init__(self, store: Callable[[], Store]) -> None:
+        self._store = store
+        self._uses_runners = False
+
+    async def count(self, caller: Caller) -> CountUnrunChecksResponse:
+        """Counts those that the caller may see, and names the first."""
+        store, answer = self._store(), CountUnrunChecksResponse()
+        if any(map(is_runner, store.instances(RUNNER_SERVICE))):
+            self._uses_runners = True
+        elif store.has_instances(ESM_SERVICE):
+            self._uses_runners = False
+        if not self._uses_runners:
+            return answer
+        assignments = Assignments(store, caller)
+        async for check in in_slices(store.checks.values(), await begin_request()):
+            if not (_needs_runner(check) and sees_check(caller, check)):
+                continue
+            node = store.nodes.get(fold(check.node))
+            if node is None or not (reason := assignments.why_not_run(node, check)):
+                continue
+            answer.count += 1
+            if answer.count == 1 or (node.name, check.check_id) < (answer.node, answer.check_id):
+                answer.node = node.name
+                answer.check_id = check.check_id
+                answer.reason = reason
+        return answer
+
+    async def measure(self, is_ready: Callable[[], bool]) -> None:
+        """Keeps the metric up to date. Runs until it is cancelled."""
+        while True:
+            _UNRUN.set((await self.count(unrestricted())).count if is_ready() else math.nan)
+            await next_beat(MEASURE_S)
+
+
+def _needs_runner(check: Check) -> bool:
+    """False without a definition, and for a TTL: the program that registered such a check writes its status."""
+    definition = check.definition
+    return definition is not NO_DEFINITION and any(getattr(definition, kind.field) for kind in CHECK_KINDS if kind.type != "ttl")

@@ -1,0 +1,75 @@
+"""The schedule of a runner. It runs checks before their turn, but so few at once that they do not fail each other. Pure."""
+
+from __future__ import annotations
+
+import math
+import random
+from typing import Final
+
+from rostra.local.rules import INTERVAL_MIN_S
+from rostra.local.schedule import Schedule
+
+AT_ONCE: Final = 8
+"""Most early runs in flight. A slow target or a busy runner thus slows them down."""
+GAP_S: Final = 0.02
+"""Shortest time between two early runs, for targets that answer quickly but limit the rate."""
+
+
+class HurriedSchedule(Schedule):
+    """A check that waits for an early run keeps its turn, so early runs that hang delay no check beyond its interval."""
+
+    def __init__(self, rng: random.Random) -> None:
+        super().__init__(rng)
+        self._urgent: dict[str, None] = {}
+        self._waiting: dict[str, None] = {}
+        self._running: set[str] = set()
+        self._early: dict[str, float] = {}
+        """The intervals of the checks whose early run is in flight. They have no turn meanwhile."""
+        self._next_at = -math.inf
+
+    @property
+    def deadline(self) -> float | None:
+        turn_at = super().deadline
+        if not self._can_hurry():
+            return turn_at
+        return self._next_at if turn_at is None else min(turn_at, self._next_at)
+
+    def hurry(self, check_id: str, now: float, *, is_urgent: bool) -> None:
+        """Asks for an early run, unless the check is running. Urgent checks come first."""
+        if check_id in self._turns and check_id not in self._running:
+            (self._urgent if is_urgent else self._waiting)[check_id] = None
+            self._next_at = max(self._next_at, now)
+
+    def remove(self, check_id: str) -> None:
+        super().remove(check_id)
+        self._stop_waiting(check_id)
+        self._running.discard(check_id)
+        self._early.pop(check_id, None)
+
+    def due(self, now: float) -> list[str]:
+        found = super().due(now)
+        for check_id in found:
+            self._stop_waiting(check_id)
+        if self._can_hurry() and self._next_at <= now:
+            check_id = next(iter(self._urgent or self._waiting))
+            self._stop_waiting(check_id)
+            _, self._early[check_id] = self._turns.pop(check_id)
+            self._next_at = now + GAP_S
+            found.append(check_id)
+        self._running.update(found)
+        return found
+
+    def ended(self, check_id: str, now: float) -> None:
+        """Schedules the next run. After an early one it is at a random time, or the checks would stay close together for good."""
+        self._running.discard(check_id)
+        if (interval_s := self._early.pop(check_id, None)) is None:
+            super().ended(check_id, now)
+        else:
+            self._set(check_id, interval_s, now + self._rng.uniform(INTERVAL_MIN_S, interval_s))
+
+    def _can_hurry(self) -> bool:
+        return bool(self._urgent or self._waiting) and len(self._early) < AT_ONCE
+
+    def _stop_waiting(self, check_id: str) -> None:
+        self._urgent.pop(check_id, None)
+        self._waiting.pop(check_id, None)
