@@ -17,6 +17,11 @@ from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, parts
 from rostra.connecting.keepalive import QUIET_S
 from rostra.errors import BadRequest
 
+WINDOW_BYTES: Final = 4 << 20
+"""What a server may send unacknowledged. To size this window itself, gRPC would answer each report to an idle agent with a ping."""
+HAS_FIXED_WINDOW: Final = tuple(map(int, grpc.__version__.split(".")[:2])) >= (1, 86)
+"""An older grpcio may apply the size only to streams, and leave the connection at 64 KiB (1.64 does)."""
+
 OPTIONS: Final = (
     ("grpc.max_receive_message_length", MAX_ANSWER_BYTES),
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
@@ -36,6 +41,7 @@ OPTIONS: Final = (
     # A connection without calls is closed, because etcd and rostra 0.5 permit no pings on it. gRPC looks once in this time whether there
     # was a call, so it closes the connection within twice this time. The next call connects again.
     ("grpc.client_idle_timeout_ms", QUIET_S * 1000 // 2),
+    *((("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", WINDOW_BYTES)) if HAS_FIXED_WINDOW else ()),
     ("grpc.enable_http_proxy", 0),
     # Each channel has its own connection, so that a failed one does not delay another channel.
     ("grpc.use_local_subchannel_pool", 1),
