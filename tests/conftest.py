@@ -69,6 +69,13 @@ GUARDS = (
     "unit/gateway/server/test_fuzz.py",
 )  # fmt: skip
 """Folders and files whose tests get the marker ``guard``. So does each property test. CI runs them first, and never a second time."""
+WITH_TABLES = ("unit/catalog", "unit/views", "unit/gateway", "simulation/views")
+"""The guards in these folders run a second time, with small tables."""
+WITHOUT_TABLES = (
+    "unit/catalog/acl/logins", "unit/catalog/core/test_wire.py", "unit/catalog/store/test_sorted_records.py",
+    "unit/catalog/console/test_console_window.py", "unit/gateway/api/discovery/test_payloads.py",
+)  # fmt: skip
+"""The exceptions, which use no such table."""
 BY_HAND = TESTS / "deployment"
 """This folder is in neither set. Its tests run only if the command line names it."""
 MARKED = re.compile(r"mark\.(long|interop)|hypothesis")
@@ -146,6 +153,31 @@ def no_troubles_of_other_tests() -> None:
     troubles.forget_all()
 
 
+@pytest.fixture(autouse=True)
+def tables(request: pytest.FixtureRequest) -> Generator[None]:
+    """Makes the bounded tables small for a test whose parameter ``tables`` says so."""
+    with pytest.MonkeyPatch.context() as patch:
+        if getattr(request, "param", "") == "tables_of_8":
+            from tests.support.small_tables import shrink_tables  # test_ci.py uses this file alone
+
+            shrink_tables(patch)
+        yield
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    path = metafunc.definition.path
+    if is_listed(path, WITH_TABLES) and not is_listed(path, WITHOUT_TABLES):
+        is_guard = is_hypothesis_test(metafunc.function) or is_listed(path, GUARDS)
+        if is_guard or path.name == "test_ways_together.py":
+            metafunc.parametrize("tables", ["usual_tables", "tables_of_8"], indirect=True)
+
+
+def is_spare_seed(item: pytest.Item) -> bool:
+    """Whether the test is left out to save time: with small tables, only the first three seeds are played."""
+    given = item.callspec.params if hasattr(item, "callspec") else {}
+    return given.get("tables") == "tables_of_8" and given.get("seed", 0) >= 3
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """pytest-xdist keeps to the order below. By itself it begins with the files of the most tests, which are the quick ones."""
     config.option.loadscopereorder = False
@@ -194,6 +226,8 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, p
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Marks the long tests and the guards, before ``-m`` chooses."""
+    config.hook.pytest_deselected(items=list(filter(is_spare_seed, items)))
+    items[:] = [item for item in items if not is_spare_seed(item)]
     files = {item.path for item in items}
     long_files = set(filter(is_long, files))
     guard_files = {path for path in files if is_listed(path, GUARDS)}

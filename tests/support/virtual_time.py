@@ -3,6 +3,8 @@
 ``run`` and ``in_virtual_time`` use a loop whose clock jumps to the next timer when there is nothing else to do. So a test of hours takes
 milliseconds, and always runs the same way. It must not wait for sockets or threads. A test that has those moves the clock of its ordinary
 loop by hand, with ``skip``, ``pending_for`` and ``stopped_clock``.
+
+These clocks govern time slices too: a slice ends only if the test's time passes, however busy the machine is.
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from functools import wraps
 from typing import Any, Final, TypeVar
+
+from rostra.common.rpc import time_slices
 
 Result = TypeVar("Result")
 
@@ -48,6 +52,26 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         return self._virtual.now
+
+
+_stopped: list[asyncio.AbstractEventLoop] = []
+
+
+def _governed(real: Callable[[], float], fake: Callable[[asyncio.AbstractEventLoop], float]) -> Callable[[], float]:
+    """Returns a clock that is ``fake`` in a loop whose time the test controls, and ``real`` elsewhere."""
+
+    def clock() -> float:
+        loop = asyncio._get_running_loop()
+        return fake(loop) if isinstance(loop, VirtualLoop) or loop in _stopped else real()
+
+    return clock
+
+
+# Set once and for all: a test that patches these names inside ``run`` restores them after its end.
+vars(time_slices).update(
+    perf_counter=_governed(time.perf_counter, lambda loop: loop.time()),
+    thread_time=_governed(time.thread_time, lambda loop: 0.0),
+)
 
 
 def run(main: Coroutine[Any, Any, Result]) -> Result:
@@ -97,9 +121,11 @@ def stopped_clock() -> Iterator[Callable[[float], None]]:
         now += seconds
 
     setattr(loop, "time", lambda: now)
+    _stopped.append(loop)
     try:
         yield move
     finally:
+        _stopped.remove(loop)
         ahead_s = now - time.monotonic()
         setattr(loop, "time", lambda: time.monotonic() + ahead_s)
 

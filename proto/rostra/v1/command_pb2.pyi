@@ -247,6 +247,9 @@ class CommandGroup(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     COMMANDS_FIELD_NUMBER: _builtins.int
+    ALIGNS_INDEXES_FIELD_NUMBER: _builtins.int
+    aligns_indexes: _builtins.bool
+    """Only in an empty group: the floors replace all ForgottenRemovals. A server asks for this after it has loaded a snapshot without them."""
     @_builtins.property
     def commands(self) -> _containers.RepeatedCompositeFieldContainer[Global___Command]:
         """Registrations, deregistrations and new sessions, in order. Their own request IDs are empty."""
@@ -255,10 +258,11 @@ class CommandGroup(_message.Message):
         self,
         *,
         commands: _abc.Iterable[Global___Command] | None = ...,
+        aligns_indexes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commands", b"commands"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aligns_indexes", b"aligns_indexes", "commands", b"commands"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1160,26 +1164,62 @@ class KeyDeletion(_message.Message):
     KEY_FIELD_NUMBER: _builtins.int
     WITH_PREFIX_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
+    FORGOTTEN_FIELD_NUMBER: _builtins.int
     key: _builtins.bytes
     """The key or prefix."""
     with_prefix: _builtins.bool
     """Whether it is a prefix."""
     index: _builtins.int
     """Log index."""
+    @_builtins.property
+    def forgotten(self) -> Global___ForgottenRemovals:
+        """If set, the other fields only repeat the floor, for servers up to 0.5."""
+
     def __init__(
         self,
         *,
         key: _builtins.bytes = ...,
         with_prefix: _builtins.bool = ...,
         index: _builtins.int = ...,
+        forgotten: Global___ForgottenRemovals | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["forgotten", b"forgotten"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "key", b"key", "with_prefix", b"with_prefix"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["forgotten", b"forgotten", "index", b"index", "key", b"key", "with_prefix", b"with_prefix"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___KeyDeletion: _TypeAlias = KeyDeletion  # noqa: Y015
+
+@_typing.final
+class ForgottenRemovals(_message.Message):
+    """ForgottenRemovals is a bound for the index of removals that are no longer remembered one by one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PREFIX_FIELD_NUMBER: _builtins.int
+    INDEX_FIELD_NUMBER: _builtins.int
+    BASE_FIELD_NUMBER: _builtins.int
+    prefix: _builtins.bytes
+    """What the removed names begin with."""
+    index: _builtins.int
+    """They were removed at this log index or before; 0: the message only has the base."""
+    base: _builtins.int
+    """The index that counts for every name, in place of the floor."""
+    def __init__(
+        self,
+        *,
+        prefix: _builtins.bytes = ...,
+        index: _builtins.int = ...,
+        base: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base", b"base", "index", b"index", "prefix", b"prefix"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ForgottenRemovals: _TypeAlias = ForgottenRemovals  # noqa: Y015
 
 @_typing.final
 class StatePreamble(_message.Message):
@@ -1270,22 +1310,28 @@ class TopicIndex(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
+    FORGOTTEN_FIELD_NUMBER: _builtins.int
     kind: _builtins.int
     """Kind of topic, as rostra.v1.TopicKind."""
     name: _builtins.str
     """Name, for kinds that have one."""
     index: _builtins.int
     """Log index."""
+    @_builtins.property
+    def forgotten(self) -> Global___ForgottenRemovals:
+        """If set, the other fields name a topic that nobody reads, for servers up to 0.5."""
+
     def __init__(
         self,
         *,
         kind: _builtins.int = ...,
         name: _builtins.str = ...,
         index: _builtins.int = ...,
+        forgotten: Global___ForgottenRemovals | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["forgotten", b"forgotten"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "kind", b"kind", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["forgotten", b"forgotten", "index", b"index", "kind", b"kind", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

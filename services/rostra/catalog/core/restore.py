@@ -189,7 +189,7 @@ class Staging:
             return False
         if isinstance(value, KeyValue):
             if old is None:
-                return present.keys.deletions.of(value.key) == present.keys.deletions.floor
+                return present.keys.deletions.of(value.key) <= present.keys.deletions.floor
             if value.lock_index < old.lock_index + (value.session not in ("", old.session)):
                 return False
         if old is None or old.modify_index < value.modify_index:

@@ -15,6 +15,7 @@ from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.access_tables import ONLY
 from rostra.catalog.store.changes import Changes
+from rostra.catalog.store.forgotten import Deletion, Forgotten
 from rostra.catalog.store.record_types import RECORD_OF_FRAME
 from rostra.catalog.store.store import Store
 from rostra.catalog.store.topic_types import capture_topics
@@ -35,6 +36,8 @@ _OF_RESTORE: Final = (*CONTENT, "lock_delay")
 _ORDER: Final = (*_STATE, "staged", *_OF_RESTORE, "trailer")
 """The frames after ``staged`` belong to an unfinished restore."""
 _STAGED: Final = _ORDER.index("staged")
+_UNREAD: Final = Topic(TopicKind.NODES, "forgotten")
+"""A topic that older servers load, but neither read nor save."""
 
 
 class Saver:
@@ -52,6 +55,9 @@ class Saver:
         self._secrets = state.store.access.secrets.get(ONLY)
         self._delays = state.store.keys.locks.delays()
         self._deletions = state.store.keys.deletions.capture()
+        self._keys_floor = state.store.keys.deletions.floor
+        self._forgotten_keys = state.store.keys.deletions.forgotten.capture()
+        self._forgotten_topics = state.topics.forgotten.capture()
         self._topics = capture_topics(state.store)
         self._live, self._gone = state.topics.capture()
         self._autopilot = state.autopilot
@@ -90,8 +96,14 @@ class Saver:
         yield from _delay_frames(self._delays)
         for index, (is_prefix, key) in self._deletions:
             yield command_pb2.StateFrame(key_deletion=command_pb2.KeyDeletion(key=key, with_prefix=is_prefix, index=index))
+        for removals in _removals(*self._forgotten_keys):
+            yield command_pb2.StateFrame(key_deletion=command_pb2.KeyDeletion(with_prefix=True, index=self._keys_floor, forgotten=removals))
+        for removals in _removals(*self._forgotten_topics):
+            frame = _topic_frame(_UNREAD, self._floor)
+            frame.topic_index.forgotten.CopyFrom(removals)
+            yield frame
         for topic in self._topics:
-            if topic in self._live:  # else it did not change since a restore, and the floor is its index
+            if topic in self._live:  # else it did not change since a restore, and the base is its index
                 yield _topic_frame(topic, self._live[topic])
         for topic, index in self._gone.items():
             yield _topic_frame(topic, index)
@@ -112,6 +124,20 @@ class Saver:
 
 def _delay_frames(delays: Iterable[tuple[bytes, int]]) -> Iterator[command_pb2.StateFrame]:
     return (command_pb2.StateFrame(lock_delay=command_pb2.LockDelay(key=key, until_ns=until_ns)) for key, until_ns in delays)
+
+
+def _removals(base: int, entries: Iterable[Deletion]) -> Iterator[command_pb2.ForgottenRemovals]:
+    """Encodes a ``Forgotten``. Older servers refuse a new kind of frame, so each part goes into a frame that tells them nothing new."""
+    if base:
+        yield command_pb2.ForgottenRemovals(base=base)
+    for entry in entries:
+        yield command_pb2.ForgottenRemovals(prefix=entry.key, index=entry.modify_index, base=base)
+
+
+def _load_removals(forgotten: Forgotten, removals: command_pb2.ForgottenRemovals) -> None:
+    forgotten.base = removals.base
+    forgotten.is_inherited = False
+    forgotten.add(removals.prefix, removals.index)
 
 
 def _topic_frame(topic: Topic, index: int) -> command_pb2.StateFrame:
@@ -152,6 +178,7 @@ class Loader:
         self._frames = 0
         self._place = 0
         self._floor = 0
+        self._forgotten_topics = Forgotten()
         self._notes: list[tuple[Topic, int]] = []
         self._results: list[tuple[bytes, CommandOutcome]] = []
         self._subjects: list[tuple[bytes, bytes]] = []
@@ -180,9 +207,10 @@ class Loader:
             raise Conflict("the catalog's snapshot is cut off" if not self._complete else "the catalog's snapshot has bytes after its end")
         topics = self._state.topics
         topics.load(self._floor, self._notes)
+        topics.forgotten = self._forgotten_topics
         # This index is not in snapshots, which stay the same as those of older servers. A removal also changes the list of services.
         changed = max([topics.of(SERVICES), *(service.modify_index for service in self._state.store.services.values())])
-        if changed > self._floor:
+        if changed > topics.forgotten.base:
             topics.changed(changed, (SERVICES_WITH_INSTANCES,))
         self._state.results.load(self._results, self._subjects)
         self._state.changes = Changes(self._state.date_ns)
@@ -202,6 +230,8 @@ class Loader:
         match kind:
             case "preamble":
                 self._take_preamble(frame.preamble)
+            case "topic_index" if frame.topic_index.HasField("forgotten"):
+                _load_removals(self._forgotten_topics, frame.topic_index.forgotten)
             case "topic_index":
                 note = frame.topic_index
                 require(note.kind in {kind.value for kind in TopicKind}, "a topic of an unknown kind")
@@ -210,9 +240,13 @@ class Loader:
                 self._store.access.secrets.set(ONLY, secrets_from_proto(frame.secrets))
             case "lock_delay":
                 self._store.keys.locks.set_delay(frame.lock_delay.key, frame.lock_delay.until_ns)
+            case "key_deletion" if frame.key_deletion.HasField("forgotten"):
+                _load_removals(self._store.keys.deletions.forgotten, frame.key_deletion.forgotten)
             case "key_deletion":
                 removed = frame.key_deletion
                 self._store.keys.deletions.add(removed.index, removed.key, is_prefix=removed.with_prefix)
+                if removed.with_prefix and not removed.key:
+                    self._store.keys.deletions.forgotten.is_inherited = True
             case "autopilot":
                 holder = self._state if self._state.staging is None else self._state.staging
                 holder.autopilot = autopilot_from_proto(frame.autopilot)
@@ -238,7 +272,8 @@ class Loader:
         self._state.applied_term = preamble.applied_term
         self._state.time_ns, self._state.date_lead_ns = preamble.time_ns, preamble.date_lead_ns
         self._state.ancestors = tuple(preamble.ancestors)
-        self._floor = preamble.forgotten_floor
+        self._floor = self._forgotten_topics.base = preamble.forgotten_floor
+        self._forgotten_topics.is_inherited = self._floor > 0
         self._store.keys.restored_at = preamble.keys_restored_at
 
     def _take_staging(self, head: command_pb2.StagedRestore) -> None:

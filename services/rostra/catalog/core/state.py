@@ -101,6 +101,12 @@ class CatalogState:
         """The leader's wall clock at the last entry."""
         return self.time_ns + self.date_lead_ns
 
+    @property
+    def needs_alignment(self) -> bool:
+        """Whether other servers may give other indexes for old removals, because each began with its own snapshot of an older version.
+        A command with ``aligns_indexes`` gives all the same ones."""
+        return self.topics.forgotten.is_inherited or self.store.keys.deletions.forgotten.is_inherited
+
     def set_date(self, date_ns: int) -> None:
         """Takes the date that the last entry states."""
         self.date_lead_ns = date_ns - self.time_ns
@@ -219,6 +225,9 @@ class CatalogState:
                 register(self.store, moment, command)
             case Deregistration():
                 deregister(self.store, command)
+            case CommandGroup(commands=(), aligns_indexes=True):
+                self.topics.align()
+                self.store.keys.deletions.forgotten.reset(self.store.keys.deletions.floor)
             case CommandGroup():
                 for part in command.commands:
                     self._do(part, moment)

@@ -26,7 +26,8 @@ LOOKS_AHEAD: Final = 5
 
 class LogTimeKeeper:
     """Reports ``log_ahead``. On the leader, writes an empty command in two cases. If the log is dated ahead, consensus then reads the wall
-    clock. If a lock delay is over, the log then shows that; otherwise the delay would begin again after a restart.
+    clock. If a lock delay is over, the log then shows that; otherwise the delay would begin again after a restart. Any server
+    writes one if its state ``needs_alignment``.
 
     ``on_step`` is called after the wall clock was set, since timers for dates are wrong then. An observer has no ``writes``."""
 
@@ -56,6 +57,9 @@ class LogTimeKeeper:
                 if self._writes is not None and current.is_leader and (is_over or self._looks_ahead):
                     with contextlib.suppress(RostraError):  # the next look tries again
                         await self._writes.write(CommandGroup(()), only_in_term=current.term)
+                if self._writes is not None and self._driver.caught_up and self._driver.state.needs_alignment:
+                    with contextlib.suppress(RostraError):
+                        await self._writes.write(CommandGroup((), aligns_indexes=True), timeout_s=LOOK_S)
         finally:
             troubles.clear("log_ahead", source=self)
 

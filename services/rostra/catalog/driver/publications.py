@@ -7,7 +7,7 @@ that a watcher that reconnects can resume from the publisher's ring of deltas. A
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from operator import attrgetter
 from typing import Final, TypeAlias, overload
 
@@ -16,6 +16,7 @@ from rostra.catalog.driver.publisher import Feed, Publisher
 from rostra.catalog.driver.topic_parts import TopicParts
 from rostra.catalog.driver.watched_keys import WatchedKeys
 from rostra.catalog.store.key_store import KeyChanges
+from rostra.catalog.store.topic_indexes import forgotten_name
 from rostra.catalog.store.topic_types import normalized, topic_entry
 from rostra.catalog.store.visibility import limited
 from rostra.common.access.caller import Caller
@@ -132,6 +133,17 @@ class Publications:
                 parts.publish_keys(index, touched)
                 self.count(topic)
             self._wake(topic)
+        self._advance_keys(prefix for prefix, _ in changes.removed)
+
+    def _advance_keys(self, prefixes: Iterable[bytes]) -> None:
+        self._advance([topic for prefix in prefixes for topic in self._watched_keys.overlapping(prefix)])
+
+    def _advance(self, topics: Sequence[Topic]) -> None:
+        """Gives views the index that a plain read shows. It also rises if a parent is deleted, or if old removals are folded."""
+        for topic in topics:
+            if (parts := self._topics.get(topic)) is not None and not parts.is_loading:
+                parts.advance()
+                self.count(topic)
 
     def flush(self) -> None:
         """Publishes the changes of all entries since the last call, as one delta for each topic of the catalog."""
@@ -143,6 +155,10 @@ class Publications:
         if access is not None:
             self._publish(ACCESS_TOPIC, max(access.values()), ())
             self.on_access_change(max(access.values()), access.keys())
+        if prefixes := store.keys.deletions.forgotten.take_raised():
+            self._advance_keys(prefixes)
+        if names := tuple(self._state.topics.forgotten.take_raised()):
+            self._advance([topic for topic in self._topics if forgotten_name(topic).startswith(names)])
 
     def _publish(self, topic: Topic, index: int, entries: Sequence[Entry]) -> None:
         if (parts := self._topics.get(topic)) is not None:

@@ -219,7 +219,8 @@ class TopicParts:
                 publisher.publish(index, changed_key_entries(self._state().store, self.topic, keys, index, _sees(caller)))
 
     def advance(self) -> None:
-        """Gives a topic of some sessions the index of all sessions. So its snapshots have the same index on every server."""
+        """Publishes an index that rose without a change, such as that of all sessions for a topic of some. So the topic has the same
+        index on every server, with and without a view."""
         index = self._state().topics.of(self.topic)
         for publisher in self.publishers:
             if publisher.index < index:

@@ -59,7 +59,7 @@ class WatchedKeys:
             for topic in self._of(key):
                 _add(found, topic, {key_text(key)})
         for prefix, removed in changes.removed:
-            for topic in self._overlapping(prefix):
+            for topic in self.overlapping(prefix):
                 _add(found, topic, _removed_from(topic, removed))
         return found
 
@@ -75,7 +75,7 @@ class WatchedKeys:
             if length < len(name) and (topics := self._topics.get(name[:length])):
                 yield from (topic for topic in topics if topic.kind is not TopicKind.KEY)
 
-    def _overlapping(self, prefix: bytes) -> Iterator[Topic]:
+    def overlapping(self, prefix: bytes) -> Iterator[Topic]:
         """The watched topics that can show keys with the prefix."""
         name, end = key_text(prefix), end_of_prefix(prefix)
         yield from self._parents(name)

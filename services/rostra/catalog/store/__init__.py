@@ -10,6 +10,7 @@
 ``changes``        the latest of these effects, beside the replicated state; ``standing`` has the counts for the web console
 ``topic_types``    registry: one row for each type of topic
 ``topic_walks``    reads a large topic in short steps
+``forgotten``      bounds for the indexes of old removals, of keys and of topics
 ``topic_indexes``  the log index at which each topic last changed
 ``visibility``     what a caller may see of a topic
 """

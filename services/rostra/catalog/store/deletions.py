@@ -1,17 +1,17 @@
 """When keys were removed. So the index of a missing key or of an emptied prefix is that of its last change, on every server.
 
 A deletion is of one key, or of all keys with a prefix. A limited number is remembered. Every forgotten one was at the index *floor* or
-before.
+before, and ``forgotten`` has a closer bound. Servers up to 0.5 know only the floor. So what is remembered, and the floor, must stay as they
+are there: a restore depends on them.
 """
 
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
-from msgspec import Struct
-
+from rostra.catalog.store.forgotten import END, Deletion, Forgotten
 from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
 
 MAX_DELETIONS: Final = 16_384
@@ -21,18 +21,12 @@ What: TypeAlias = tuple[bool, bytes]
 """Whether a prefix was removed, and the prefix or key."""
 
 
-class Deletion(Struct, frozen=True, gc=False):
-    """The last removal of a key, or of all keys with a prefix."""
-
-    key: bytes
-    modify_index: int
-
-
 class Deletions:
     """The last ``limit`` deletions. They are the same on every catalog."""
 
     def __init__(self, *, limit: int = MAX_DELETIONS) -> None:
         self.floor = 0
+        self.forgotten = Forgotten()
         self._limit = limit
         self._keys: SortedRecords[Deletion] = SortedRecords()
         self._prefixes: SortedRecords[Deletion] = SortedRecords()
@@ -47,15 +41,20 @@ class Deletions:
     def of(self, key: bytes) -> int:
         """The last index at which the key may have been removed; 0: it never was."""
         deletion = self._keys.get(key)
-        return max(0 if deletion is None else deletion.modify_index, self._of_parents(key))
+        return max(0 if deletion is None else deletion.modify_index, self._of_parents(key), self.forgotten.of(key))
 
     def below(self, prefix: bytes) -> int:
         """The last index at which a key with the prefix may have been removed; 0: none was."""
         end = end_of_prefix(prefix)
-        return max(self._keys.newest(prefix, end), self._prefixes.newest(prefix, end), self._of_parents(prefix))
+        return max(
+            self._keys.newest(prefix, end), self._prefixes.newest(prefix, end), self._of_parents(prefix), self.forgotten.below(prefix)
+        )
 
-    def note(self, index: int, keys: Iterable[bytes], prefixes: Iterable[bytes] = ()) -> None:
-        """Remembers that these were removed at ``index``, which is not below that of earlier deletions."""
+    def note(
+        self, index: int, keys: Iterable[bytes], prefixes: Iterable[bytes] = (), has_keys: Callable[[bytes], bool] = lambda prefix: False
+    ) -> None:
+        """Remembers that these were removed at ``index``, which is not below that of earlier deletions. ``has_keys`` says whether a
+        key with a prefix exists."""
         for prefix in prefixes:
             self._forget_below(prefix)
             self.add(index, prefix, is_prefix=True)
@@ -66,11 +65,15 @@ class Deletions:
         while len(self) > self._limit or (self._indexes and next(iter(self._indexes.values())) <= self.floor):
             what, self.floor = next(iter(self._indexes.items()))
             self._drop(what)
+            is_prefix, key = what
+            self.forgotten.add(key if is_prefix else key + END, self.floor)
+        self.forgotten.fold(has_keys)
 
     def add(self, index: int, key: bytes, *, is_prefix: bool) -> None:
         """Adds a deletion that is newer than the others, or one from ``capture``, in its order."""
         if is_prefix and not key:
             self.floor = index
+            self.forgotten.reset(index)
             return
         (self._prefixes if is_prefix else self._keys).set(key, Deletion(key, index))
         self._indexes[is_prefix, key] = index
@@ -83,7 +86,7 @@ class Deletions:
         return [(self.floor, (True, b"")), *deletions] if self.floor else deletions
 
     def _of_parents(self, key: bytes) -> int:
-        newest = self.floor
+        newest = 0
         for length in self._lengths:
             if length <= len(key) and (deletion := self._prefixes.get(key[:length])) is not None:
                 newest = max(newest, deletion.modify_index)

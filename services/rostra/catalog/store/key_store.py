@@ -139,7 +139,7 @@ class KeyStore:
                 if now is None:
                     gone.append(key)
         if gone or self._removed:
-            self.deletions.note(index, gone, [prefix for prefix, _ in self._removed])
+            self.deletions.note(index, gone, [prefix for prefix, _ in self._removed], self._has_keys)
         changes = KeyChanges(keys, self._removed, self._changed)
         self.forget_changes()
         return changes
@@ -151,6 +151,9 @@ class KeyStore:
             self._loaded = []
         if self._changed or self._removed:
             self._changed, self._removed = {}, []
+
+    def _has_keys(self, prefix: bytes) -> bool:
+        return self._records.first(prefix, end_of_prefix(prefix)) is not None
 
     def _put_back(self, removed: SortedRecords[KeyValue], locked: Sequence[bytes]) -> None:
         self._records.put_back(removed)

@@ -93,7 +93,7 @@ def in_key_order(steps: Iterable[Entry | None]) -> Steps:
 
 def _services(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
     uses = [(name, tuple(use.tags), use.instances) for name, use in store.name_uses.items()]
-    changed, floor, latest = indexes.capture()[0], indexes.floor, indexes.of(topic)
+    changed, floor, latest = indexes.capture()[0], indexes.forgotten.base, indexes.of(topic)
     return (
         Entry(name, min(changed.get(Topic(TopicKind.SERVICE, fold(name)), floor), latest), ServiceSummary(name, tuple(sorted(tags)), count))
         for name, tags, count in uses

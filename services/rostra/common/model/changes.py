@@ -21,6 +21,8 @@ class CommandGroup(Struct, frozen=True):
     """Several commands as one. Either all take effect, at one log index, or none."""
 
     commands: tuple[Registration | Deregistration | CreateSession, ...]
+    aligns_indexes: bool = False
+    """Only in an empty group: see ``CatalogState.needs_alignment``."""
 
 
 Command: TypeAlias = (

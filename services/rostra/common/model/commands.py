@@ -276,7 +276,7 @@ def _newer_fields(descriptor: Descriptor) -> Sequence[_NewerField]:
 
 
 def _group_to_proto(group: CommandGroup) -> command_pb2.CommandGroup:
-    return command_pb2.CommandGroup(commands=[command_to_proto(part) for part in group.commands])
+    return command_pb2.CommandGroup(commands=[command_to_proto(part) for part in group.commands], aligns_indexes=group.aligns_indexes)
 
 
 def _group_from_proto(message: command_pb2.CommandGroup) -> CommandGroup:
@@ -285,7 +285,7 @@ def _group_from_proto(message: command_pb2.CommandGroup) -> CommandGroup:
         if not isinstance(part, Registration | Deregistration | CreateSession):
             raise BadRequest("command.group holds what is neither a registration nor a deregistration", field="command.group")
         parts.append(part)
-    return CommandGroup(tuple(parts))
+    return CommandGroup(tuple(parts), aligns_indexes=message.aligns_indexes)
 
 
 def _check_group(group: CommandGroup) -> None:

@@ -94,7 +94,7 @@ def test_forgotten_deletions_leave_a_floor_that_hides_no_change() -> None:
     for index, key in enumerate([b"a", b"b", b"c", b"d", b"e"], 1):
         deletions.note(index, [key])
     assert (deletions.floor, len(deletions)) == (2, 3)
-    assert [deletions.of(key) for key in (b"a", b"b", b"c", b"e", b"never")] == [2, 2, 3, 5, 2]
+    assert [deletions.of(key) for key in (b"a", b"b", b"c", b"e", b"never")] == [1, 2, 3, 5, 0]
     deletions.note(6, [b"f", b"g", b"h", b"i"])
     assert (deletions.floor, len(deletions)) == (6, 0)
 

@@ -283,6 +283,8 @@ def test_the_history_is_what_was_so_at_each_time(requests: list[Any]) -> None:
     for name in ("web", "db"):
         steps = history(book, service=name, last_ms=DAY_MS)
         for time_ms, counts in seen:
+            if time_ms <= book.state.changes.before_ns // 10**6:  # forgotten, with small tables
+                continue
             known = [at for start, at in steps if start <= time_ms]
             assert (known[-1] if known else {}) == counts[name]
 

@@ -99,6 +99,6 @@ def test_forgotten_topics_changed_at_the_floor_at_the_latest() -> None:
     for index in range(2, 6):
         topics.changed(index, {topic(TopicKind.NODE, f"n{index}")})
     assert topics.floor == 3
-    assert topics.of(topic(TopicKind.NODE, "n2")) == 3
+    assert topics.of(topic(TopicKind.NODE, "n2")) == 2
     assert topics.of(topic(TopicKind.NODE, "n5")) == 5
     assert topics.of(topic(TopicKind.NODE, "living")) == 1

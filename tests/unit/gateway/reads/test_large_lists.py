@@ -32,7 +32,7 @@ from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
 from rostra.views.callers import DownPolicy
 from rostra.views.limits import VIEW_LIMIT, HubLimits
-from tests.support.virtual_time import skip
+from tests.support.virtual_time import skip, stopped_clock
 from tests.support.waiting import until
 from tests.support.work import counted_lines
 from tests.unit.catalog.conftest import stop
@@ -208,7 +208,7 @@ async def test_no_turn_grows_with_the_list(catalog, tight, monkeypatch, path):
     longest = []
     for numbers in (range(14, 40), range(40, 320)):
         await asyncio.gather(*(catalog.role.writes.write(instance(number)) for number in numbers))
-        with monkeypatch.context() as patch, counted_lines() as lines:
+        with monkeypatch.context() as patch, stopped_clock(), counted_lines() as lines:
             patch.setattr(time_slices, "SLICE_S", 0.0)
             reading, counts = asyncio.create_task(tight.get(path, "node-meta=zone:1", without_views=True)), [0]
             while not reading.done():

@@ -1,0 +1,134 @@
+"""Upper bounds for the indexes of removals that are no longer remembered one by one (docs/design/keys.md).
+
+Each entry says that names with a prefix were last removed at an index or before. A full table folds neighbours into their common prefix,
+at the place where they are most alike. So the removals in one folder do not move the index of another, and no index ever falls.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from msgspec import Struct
+from sortedcontainers import SortedList
+
+from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
+
+MAX_PREFIXES: Final = 8192
+CROWD: Final = 128
+"""Neighbours that are folded in one step. No prefix with fewer entries is folded."""
+MAX_RAISED: Final = 64
+"""Most prefixes that ``take_raised`` lists. Beyond it, the empty prefix stands for all."""
+END: Final = b"\0"
+"""Follows a whole name, so that it is not taken for a prefix of longer names."""
+
+
+class Deletion(Struct, frozen=True, gc=False):
+    """The last removal of a name, or of names with a prefix."""
+
+    key: bytes
+    modify_index: int
+
+
+class Forgotten:
+    """The forgotten removals. ``base`` is the index that counts for every name, such as that of a restore."""
+
+    def __init__(self) -> None:
+        self.base = 0
+        self.is_inherited = False
+        """Whether ``base`` is the floor of an older server's snapshot, so that other servers may have another."""
+        self._entries: SortedRecords[Deletion] = SortedRecords()
+        self._prefixes: SortedList[bytes] = SortedList()
+        """The prefixes of the entries, for access by position."""
+        self._lengths: Counter[int] = Counter()
+        """How many prefixes have each length."""
+        self._raised: list[bytes] = []
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def of(self, name: bytes) -> int:
+        """The last index at which the name may have been removed."""
+        return self._of_parents(name + END)
+
+    def below(self, prefix: bytes) -> int:
+        """The last index at which a name with the prefix may have been removed."""
+        return max(self._entries.newest(prefix, end_of_prefix(prefix)), self._of_parents(prefix))
+
+    def add(self, prefix: bytes, index: int) -> None:
+        """Adds a removal. Call ``fold`` after the last one of a log entry, so that their order does not matter."""
+        known = self._entries.get(prefix)
+        if index <= (self.base if known is None else known.modify_index):
+            return
+        if known is None:
+            self._prefixes.add(prefix)
+            self._lengths[len(prefix)] += 1
+        self._entries.set(prefix, Deletion(prefix, index))
+
+    def fold(self, is_in_use: Callable[[bytes], bool] = lambda prefix: False) -> None:
+        """Brings the table within its limit. Prefixes that are in use are spared, if a quarter of the crowd can be freed without them."""
+        while len(self) > MAX_PREFIXES:
+            crowd = self._crowd()
+            groups = [[crowd[0]]]
+            for prefix in crowd[1:]:
+                if is_in_use(_common(groups[-1][0], prefix)):
+                    groups.append([])
+                groups[-1].append(prefix)
+            for group in groups if len(groups) <= len(crowd) * 3 // 4 else [crowd]:
+                self._merge(group)
+            self._raised.append(_common(crowd[0], crowd[-1]))
+            if len(self._raised) > MAX_RAISED:
+                self._raised = [b""]
+
+    def reset(self, base: int) -> None:
+        """Replaces all entries by one index, which is not below theirs."""
+        self.base = base
+        self.is_inherited = False
+        self._entries = SortedRecords()
+        self._prefixes.clear()
+        self._lengths.clear()
+        self._raised = [b""]
+
+    def take_raised(self) -> list[bytes]:
+        """The prefixes below which an index may have risen without a change, since the last call."""
+        raised, self._raised = self._raised, []
+        return raised
+
+    def capture(self) -> tuple[int, Iterable[Deletion]]:
+        """The base, and the entries in order, as they are now. An inherited table is not saved: it is inherited again."""
+        return (0, ()) if self.is_inherited else (self.base, self._entries.copy())
+
+    def _crowd(self) -> Sequence[bytes]:
+        """The run of neighbours with the longest common prefix."""
+        prefixes, size = self._prefixes, min(CROWD, MAX_PREFIXES // 2)
+        starts = range(0, len(prefixes) - size + 1, size // 2)
+        start = max(starts, key=lambda start: len(_common(prefixes[start], prefixes[start + size - 1])))
+        return list(prefixes.islice(start, start + size))
+
+    def _merge(self, group: Sequence[bytes]) -> None:
+        if len(group) == 1:
+            return
+        newest = 0
+        for entry in filter(None, map(self._entries.get, group)):
+            newest = max(newest, entry.modify_index)
+            self._entries.set(entry.key, None)
+            self._prefixes.remove(entry.key)
+            self._lengths[len(entry.key)] -= 1
+            if not self._lengths[len(entry.key)]:
+                del self._lengths[len(entry.key)]
+        self.add(_common(group[0], group[-1]), newest)
+
+    def _of_parents(self, name: bytes) -> int:
+        newest = self.base
+        for length in self._lengths:
+            if length <= len(name) and (entry := self._entries.get(name[:length])) is not None:
+                newest = max(newest, entry.modify_index)
+        return newest
+
+
+def _common(first: bytes, second: bytes) -> bytes:
+    """The longest common prefix. It needs no step for each byte, because keys can be long."""
+    length = min(len(first), len(second))
+    difference = int.from_bytes(first[:length]) ^ int.from_bytes(second[:length])
+    return first[: length - (difference.bit_length() + 7) // 8]

@@ -1,0 +1,52 @@
+"""Sets every table of the catalog, the views and the gateway that forgets when it is full to 8 entries.
+
+What begins only after weeks then happens within a test. The property tests run both ways; ``-k tables_of_8`` selects this one.
+"""
+
+import inspect
+from importlib import import_module
+
+SIZE = 8
+TABLES = {
+    "catalog.acl.logins.verifiers": ("MAX_VERIFIERS",),
+    "catalog.cluster.autopilot": ("MAX_TOLD",),
+    "catalog.cluster.member_tracker": ("MAX_REAPED",),
+    "catalog.console.kept_rows": ("MAX_KEPT",),
+    "catalog.core.results": ("MAX_RESULTS",),
+    "catalog.driver.publisher": ("MAX_RING_DELTAS",),
+    "catalog.serving.access_control": ("MAX_CALLERS",),
+    "catalog.store.changes": ("MAX_EFFECTS", "MAX_KEYS"),
+    "catalog.store.deletions": ("MAX_DELETIONS",),
+    "catalog.store.forgotten": ("MAX_PREFIXES", "MAX_RAISED"),
+    "catalog.store.topic_indexes": ("MAX_FORGOTTEN",),
+    "catalog.streams.older_watchers": ("MAX_AGENTS",),
+    "gateway.api.operator.node_coordinates": ("MAX_SCOPES",),
+    "gateway.reads.large_lists": ("MAX_TOPICS",),
+    "gateway.reads.resultsets": ("MAX_RESULT_SETS", "MAX_LENGTHS"),
+    "gateway.server.memo": ("MAX_HEADS",),
+    "gateway.server.router": ("MAX_PREPARED",),
+    "views.callers": ("MAX_TOKENS",),
+    "views.subscriptions.kept": ("MAX_MISSING",),
+    "views.topic_resolver": ("MAX_ABSENT", "MAX_LISTS"),
+    "views.view": ("MAX_MEMOS",),
+}
+"""The limits, by module."""
+
+
+def shrink_tables(patch):
+    modules = {import_module(f"rostra.{name}"): limits for name, limits in TABLES.items()}  # first, because some import another's limit
+    for module, limits in modules.items():
+        usual = [getattr(module, limit) for limit in limits]
+        for limit in limits:
+            patch.setattr(module, limit, SIZE)
+        for _, kind in inspect.getmembers(module, inspect.isclass):
+            if kind.__module__ == module.__name__ and inspect.isfunction(kind.__init__):
+                _shrink_defaults(patch, kind.__init__, usual)
+
+
+def _shrink_defaults(patch, function, usual):
+    if function.__defaults__:
+        patch.setattr(function, "__defaults__", tuple(SIZE if value in usual else value for value in function.__defaults__))
+    for name, value in (function.__kwdefaults__ or {}).items():
+        if value in usual:
+            patch.setitem(function.__kwdefaults__, name, SIZE)
