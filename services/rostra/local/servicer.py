@@ -17,6 +17,7 @@ from rostra.common.model.proto import check_to_proto, definition_from_proto, ser
 from rostra.common.model.secret import SECRET, is_secret
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.pages import first_page
+from rostra.common.rpc.time_slices import take_turn
 from rostra.common.telemetry.logs import LEVELS
 from rostra.errors import BadRequest, NotFound, PermissionDenied
 from rostra.local.core import LocalState
@@ -97,6 +98,7 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
         await self._require_agent(Level.READ)
         identity = self._agent.identity
         stats = {group: agent_pb2.StatGroup(values=values) for group, values in (await self._agent.stats()).items()}
+        await take_turn("description of the agent")
         return agent_pb2.GetSelfResponse(
             node=common_pb2.NodeIdentity(name=identity.name, id=identity.id, datacenter=identity.datacenter),
             version=self._agent.version,

@@ -6,8 +6,9 @@ import json
 import socket
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
+from http.client import HTTPConnection
 from pathlib import Path
 
 import httpx
@@ -137,6 +138,30 @@ def test_transactions_with_the_most_writes(server: Server) -> None:
 def test_a_large_list(server: Server, path: str, item: bytes, count: int) -> None:
     with server.taking_turns():
         assert server.ask("GET", path).count(item) >= count
+
+
+@pytest.mark.parametrize(
+    "path",
+    ["/v1/agent/metrics?format=prometheus", "/metrics", "/v1/agent/self", "/v1/catalog/services?node-meta=a:b"],
+)
+def test_a_flood_of_one_route(server, path):
+    port = server.node.metrics_ports["agent"] if path == "/metrics" else server.node.ports.http
+
+    def flood(count):
+        with ExitStack() as stack:
+            connections = [stack.enter_context(closing(HTTPConnection(HOST, port, timeout=stretched(JOB_S)))) for _ in range(count)]
+            for connection in connections:
+                connection.connect()
+            for connection in connections:
+                connection.request("GET", path)
+            for connection in connections:
+                with connection.getresponse() as answer:
+                    assert answer.status == 200
+
+    for _ in range(3):
+        flood(1)  # imports modules, and subscribes to the views
+    with server.taking_turns([*SHORT, "/v1/status/leader"]):
+        flood(40)
 
 
 def test_a_scheduled_backup(server: Server, tmp_path: Path) -> None:

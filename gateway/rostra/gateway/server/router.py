@@ -11,7 +11,7 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from rostra.common.first_use import made_at_first_use
-from rostra.common.rpc.time_slices import begin_request
+from rostra.common.rpc.time_slices import begin_request, take_turn
 from rostra.errors import Unavailable
 from rostra.gateway.api.base.route import Route, Table, allow
 from rostra.gateway.http.answer import VARY, Answer, Header, HttpError, StreamedAnswer, text_answer
@@ -118,6 +118,8 @@ class Router:
         if request.body and head.route.is_long(request.body):
             await begin_request()
         read = head.route.read and self.prepare(head, request)
+        if read is None and head.method == "GET":
+            await take_turn(head.route.path)
         return await (self._reads.answer(read, may_block=may_block) if isinstance(read, Read) else head.route.handle(request))
 
     async def answer_without_route(self, head: Head) -> Answer | StreamedAnswer | None:

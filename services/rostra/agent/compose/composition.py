@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rostra.consensus.raft.role import ConsensusRole
 
 LATE: Final = {
-    "": ("re2", "prometheus_client.exposition"),
+    "": ("re2",),
     "gateway": (
         *(f"rostra.gateway.api.operator.{name}" for name in ("autopilot", "keyring", "raft", "secrets", "snapshot")),
         *(f"rostra.common.role_clients.{name}" for name in ("console", "snapshot")),

@@ -15,12 +15,11 @@ import os
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from prometheus_client import generate_latest
-
 from rostra.agent.node.node import Node
 from rostra.agent.process import Role
 from rostra.common.model.processes import ProcessState
-from rostra.common.telemetry.consul_names import exposition
+from rostra.common.rpc.time_slices import take_turn
+from rostra.common.telemetry.consul_names import NO_OTHERS, exposition
 from rostra.common.telemetry.metrics import TEXT_FORMAT
 from rostra.errors import AddressTaken, RostraError
 
@@ -66,7 +65,8 @@ class MetricsPort:
             self._server.close()
 
     async def metrics(self) -> bytes:
-        return exposition(await self._node.metrics()) if self._is_shared else generate_latest()
+        await take_turn(self.name)
+        return exposition(await self._node.metrics() if self._is_shared else NO_OTHERS)
 
     def not_ready(self) -> list[str]:
         others = [each for each in self._node.listed() if each.id != self._node.own.id] if self._is_shared else []

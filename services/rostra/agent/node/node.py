@@ -21,6 +21,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.processes import Disk, NodeProcess, ProcessState
 from rostra.common.role_clients.calls import messages_of
 from rostra.common.rpc.stream_tasks import StreamTasks
+from rostra.common.rpc.time_slices import take_turn
 from rostra.common.telemetry.consul_names import OtherMetrics
 from rostra.common.telemetry.logs import LEVELS
 from rostra.errors import RostraError
@@ -106,6 +107,7 @@ class Node:
 
     async def metrics(self) -> OtherMetrics:
         outcomes = await self.order(ProcessOrder(metrics=True))
+        await take_turn("metrics of the node")  # the answers for many scrapes may arrive together
         return metrics_of(outcomes.done, [each for each in self.listed() if each.id != self.own.id])
 
     async def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[StreamLogsResponse], None]:

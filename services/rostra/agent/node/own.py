@@ -17,6 +17,7 @@ from rostra.agent.process import Role
 from rostra.common.listening import UNIX
 from rostra.common.model.addresses import host_port
 from rostra.common.model.processes import ProcessState
+from rostra.common.rpc.time_slices import take_turn
 from rostra.common.telemetry import troubles
 from rostra.common.telemetry.logs import LEVELS, tapped
 from rostra.errors import BadRequest, RostraError, Unsupported
@@ -139,6 +140,7 @@ class OwnProcess:
                 await self.started.wait()
                 return OrderOutcome(stats={group: StatGroup(values=values) for group, values in self._control.stats_here().items()})
             case "metrics":
+                await take_turn("metrics of the process")
                 return own_metrics()
             case "leaving_ms":
                 self._stay_s = order.leaving_ms / 1000

@@ -46,6 +46,7 @@ _LATENCY = Histogram(
     ["service", "method"],
     buckets=(0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10),
 )
+_LATENCY.labels("grpc.health.v1.Health", "Check")  # every process has this method, so the metric's names exist from the start
 _FAILURES = Counter("rostra_rpc_failures", "Calls that ended with an error", ["service", "method", "code"])
 _REFUSED = Counter("rostra_access_refused", "Calls that were refused because the token is unknown or lacks a right", ["service", "method"])
 _OPEN_STREAMS = Gauge("rostra_rpc_open_streams", "Streams being served", ["service", "method"])
@@ -147,7 +148,9 @@ def _deferring(deserialize: Any, most_bytes: float) -> Callable[[bytes], Any]:
 
 
 def _unary(service: str, method: str, behaviour: Any) -> Any:
-    latency, role, name = _LATENCY.labels(service, method), _role_of(behaviour), f"{service}/{method}"
+    role, name = _role_of(behaviour), f"{service}/{method}"
+    # A method has 15 series, and most methods are never called. So they are created by the first call.
+    latency = functools.cache(lambda: _LATENCY.labels(service, method))
 
     @functools.wraps(behaviour)
     async def answer(request: Any, context: Any) -> Any:
@@ -173,7 +176,7 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
             if step:
                 step.end(failure)
                 STEP.set(outer)
-            latency.observe(time.perf_counter() - started)
+            latency().observe(time.perf_counter() - started)
 
     return answer
 

@@ -8,6 +8,7 @@ Slices wait in four lanes. Each lane has one slice in each turn, so none can hol
 - Of the requests that need more, the oldest goes first. So few are in progress at a time, and one whose client reads slowly holds no place.
 - After ``LARGE_SLICES``, a request moves to a lane of the same order. So a smaller request does not wait for the end of a large list.
 
+A step that cannot be divided, such as the handler of a route, waits in a further lane with only its own kind (``take_turn``).
 Steps that are short, but come in thousands, pass a ``TurnLimit`` instead.
 """
 
@@ -84,6 +85,17 @@ async def begin_request() -> TimeSlice:
     if not may_begin_request():
         await _lanes(asyncio.get_running_loop()).first.wait(number)
     return TimeSlice(number)
+
+
+async def take_turn(kind: str) -> None:
+    """Waits until this turn has time for a step of this kind, such as a route. A flood of one kind gets one slice of each turn, and no
+    other kind waits behind it. Only the work before the caller's next wait counts. ``kind`` must not come from a request."""
+    loop = asyncio.get_running_loop()
+    lanes = _lanes(loop).by_kind
+    if kind not in lanes:
+        lanes[kind] = _Lane(loop, rests=False)
+    if not lanes[kind].take_if_free():
+        await lanes[kind].wait(next(_numbers))
 
 
 async def in_slices(items: Iterable[T], time_slice: TimeSlice | None = None) -> AsyncIterator[T]:
@@ -222,8 +234,9 @@ class _Lanes(NamedTuple):
     first: _Lane
     further: _Lane
     large: _Lane
+    by_kind: dict[str, _Lane]
 
 
 @lru_cache(maxsize=16)  # an agent has one event loop; a program that embeds agents may have more
 def _lanes(loop: asyncio.AbstractEventLoop) -> _Lanes:
-    return _Lanes(_Lane(loop, rests=False), _Lane(loop, rests=True), _Lane(loop, rests=True), _Lane(loop, rests=True))
+    return _Lanes(_Lane(loop, rests=False), _Lane(loop, rests=True), _Lane(loop, rests=True), _Lane(loop, rests=True), {})

@@ -5,6 +5,7 @@
 ``dns_names``         warnings about services that DNS cannot find
 ``metrics``           the numbers of the roles as Prometheus metrics
 ``consul_names``      metrics under Consul's names
+``text_format``       writes metrics in Prometheus' text format
 ``statsd``            sends these to statsd and DogStatsD
 ``runtime``           metrics of the process itself
 ``disk``              metrics of the data folder's file system

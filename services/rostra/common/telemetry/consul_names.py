@@ -8,15 +8,16 @@ import math
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextvars import ContextVar
+from copy import copy
 from enum import Enum
 from typing import Final, TypeAlias
 
-import prometheus_client
 from msgspec import Struct
 from prometheus_client import Metric
 from prometheus_client.registry import REGISTRY, Collector
 
-from rostra.common.first_use import first_use
+from rostra.common.telemetry.text_format import as_text
 
 PREFIX: Final = "consul"
 QUANTILES: Final = (0.5, 0.9, 0.99)
@@ -116,6 +117,8 @@ class ConsulMetrics:
 GROUPS: Final[list[ConsulMetrics]] = []
 """Those of the modules that this process has loaded."""
 _prefixes: tuple[str, ...] = (PREFIX,)
+_ONLY_OWN: Final = ContextVar("only own metrics", default=False)
+"""Spares the reading of the metrics with Consul's names. The registry itself cannot leave out a collector."""
 
 
 def set_prefix(prefix: str) -> None:
@@ -138,9 +141,13 @@ def prometheus_name(dotted: str) -> str:
     return dotted.replace(".", "_").replace("-", "_")
 
 
-def own_families() -> Iterator[Metric]:
+def own_families() -> list[Metric]:
     """The metrics of the process that have no name of Consul."""
-    return (family for family in REGISTRY.collect() if not isinstance(family, _Family))
+    before = _ONLY_OWN.set(True)
+    try:
+        return list(REGISTRY.collect())
+    finally:
+        _ONLY_OWN.reset(before)
 
 
 class OtherMetrics(Struct, frozen=True):
@@ -155,23 +162,22 @@ NO_OTHERS: Final = OtherMetrics()
 
 def exposition(others: OtherMetrics) -> bytes:
     """All metrics of this process in Prometheus' text format, together with those of other processes."""
-    merged: dict[str, Metric] = {}
-    for family in (*own_families(), *others.families):
-        merged.setdefault(family.name, Metric(family.name, family.documentation, family.type)).samples.extend(family.samples)
-    with first_use("the text format of metrics"):
-        as_text = prometheus_client.generate_latest
-    return as_text(_Collector(lambda: [*merged.values(), *_families([*readings(), *others.readings])]))
-
-
-class _Family(Metric):
-    """A metric under Consul's name."""
+    merged: dict[tuple[str, str], Metric] = {}
+    for family in (*REGISTRY.collect(), *others.families, *_families(others.readings)):
+        key = family.name, family.type
+        if key in merged:
+            merged[key] = copy(merged[key])  # a collector may return the same object each time
+            merged[key].samples = merged[key].samples + family.samples
+        else:
+            merged[key] = family
+    return as_text(merged.values())
 
 
 def _families(some: Sequence[Reading]) -> Iterable[Metric]:
     families: dict[str, Metric] = {}
     for dotted, reading in named(some):
         name, labels = prometheus_name(dotted), dict(reading.labels)
-        family = families.get(name) or families.setdefault(name, _Family(name, reading.what, _TYPES[reading.kind]))
+        family = families.get(name) or families.setdefault(name, Metric(name, reading.what, _TYPES[reading.kind]))
         if reading.kind is not MetricKind.SAMPLE:
             family.add_sample(name, labels, reading.value)
             continue
@@ -184,11 +190,8 @@ def _families(some: Sequence[Reading]) -> Iterable[Metric]:
 
 
 class _Collector(Collector):
-    def __init__(self, families: Callable[[], Iterable[Metric]]) -> None:
-        self._families = families
-
     def collect(self) -> Iterable[Metric]:
-        return self._families()
+        return () if _ONLY_OWN.get() else _families(readings())
 
 
-REGISTRY.register(_Collector(lambda: _families(readings())))
+REGISTRY.register(_Collector())

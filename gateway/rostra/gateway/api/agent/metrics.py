@@ -68,7 +68,9 @@ def metrics_record(others: OtherMetrics = NO_OTHERS) -> MetricsRecord:
         totals: dict[tuple[tuple[str, str], ...], dict[str, float]] = {}
         for sample in metric.samples:
             suffix = sample.name.removeprefix(metric.name)
-            labels = tuple(sorted((key, value) for key, value in sample.labels.items() if key != "le"))
+            if suffix in ("_bucket", "_created"):
+                continue
+            labels = tuple(sorted(sample.labels.items()))
             if metric.type == "counter" and suffix == "_total":
                 record.counters.append(_sum(_dotted(metric.name), 1, sample.value, dict(labels)))
             elif metric.type in ("histogram", "summary") and suffix in ("_sum", "_count"):

@@ -13,6 +13,7 @@ from rostra.common.filters import CHECK, SERVICE, SERVICE_NAME, SUMMARY, Schema,
 from rostra.common.model.catalog import ServiceSummary
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES
+from rostra.common.rpc.time_slices import take_turn
 from rostra.errors import BadRequest, RostraError
 from rostra.gateway.api.discovery import lookups
 from rostra.gateway.api.discovery.fragments import Fragments
@@ -65,6 +66,7 @@ class CatalogReads:
                 if is_for_size(error, options.consistency, self._reads.reader.contact) and (answer := await self._by_catalog(request)):
                     return answer
                 raise
+            await take_turn("services by instances")  # many requests may have waited for the same barrier
             names = service_names(reading)
             if len(names) > MANY_SERVICES and not meta and understands(text, SUMMARY):
                 return await self._reads.answer(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))

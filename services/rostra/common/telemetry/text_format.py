@@ -1,0 +1,60 @@
+"""Writes metrics in version 0.0.4 of Prometheus' text format (https://prometheus.io/docs/instrumenting/exposition_formats/).
+
+The writer of ``prometheus_client`` checks and escapes every name and label in each scrape, which is two thirds of the scrape's cost. This
+one keeps that text, and gives the same bytes for the types that rostra has. Each scrape reads all values anew.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Final
+
+from prometheus_client import Metric
+from prometheus_client.utils import floatToGoString
+
+KEPT_TEXTS: Final = 8192
+"""More than the series of a node with six processes."""
+_NOT_IN_NAME: Final = re.compile(r"^[0-9]|[^a-zA-Z0-9_:]")
+
+
+def as_text(families: Iterable[Metric]) -> bytes:
+    """Returns the text of the families. The times of creation follow each family as a gauge, because the format has no place for them."""
+    lines: list[str] = []
+    for family in families:
+        lines.append(_heading(family.name, family.type, family.documentation))
+        created_name = f"{family.name}_created"
+        created: list[str] = []
+        for sample in family.samples:
+            line = f"{_series(sample.name, *sample.labels.items())} {_number(sample.value)}\n"
+            (created if sample.name == created_name else lines).append(line)
+        if created:
+            lines += (_heading(created_name, "gauge", family.documentation), *created)
+    return "".join(lines).encode()
+
+
+@lru_cache(KEPT_TEXTS)
+def _heading(name: str, kind: str, description: str) -> str:
+    name = _NOT_IN_NAME.sub("_", f"{name}_total" if kind == "counter" else name)
+    return f"# HELP {name} {_escaped(description)}\n# TYPE {name} {'untyped' if kind == 'unknown' else kind}\n"
+
+
+@lru_cache(KEPT_TEXTS)
+def _series(name: str, *labels: tuple[str, str]) -> str:
+    name = _NOT_IN_NAME.sub("_", name)
+    pairs = ",".join(f"{key}={_quoted(value)}" for key, value in sorted(labels))
+    return f"{name}{{{pairs}}}" if labels else name
+
+
+@lru_cache(1024)
+def _number(value: float) -> str:
+    return str(floatToGoString(value))  # type: ignore[no-untyped-call]
+
+
+def _quoted(text: str) -> str:
+    return '"' + _escaped(text).replace('"', r"\"") + '"'
+
+
+def _escaped(text: str) -> str:
+    return text.replace("\\", r"\\").replace("\n", r"\n")
