@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+import runpy
 import sys
 from collections.abc import Mapping
 from importlib import import_module
@@ -25,6 +26,8 @@ def main() -> int:
         request = own
         if own["namespace"]:
             enter(Path("/run/netns", own["namespace"]))
+        if own.get("file_calls"):
+            runpy.run_path(str(Path(__file__).with_name("file_calls.py")))["report_to"](own["file_calls"])
         if own.get("module"):
             sys.path.insert(0, str(ROOT))
             end(import_module(own["module"]).main() or 0)

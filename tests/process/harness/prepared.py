@@ -19,6 +19,8 @@ from typing import Final, TextIO
 from rostra.cli.entry import SERVERS as SERVER_COMMANDS
 from rostra.testing.forked import Forked, ForkServer
 
+from . import file_calls
+
 SERVERS: Final = 2
 """Members of a cluster must agree whatever the hash seeds of their processes are, so that not all have the same."""
 _servers: dict[str, list[ForkServer]] = {}
@@ -43,6 +45,7 @@ def start(
     folder: Path, environment: Mapping[str, str], arguments: Sequence[str], namespace: str = "", **more: bool | str
 ) -> tuple[Forked, TextIO, TextIO]:
     """An agent in ``folder``, and in the network namespace of that name; with its output and errors."""
+    more["file_calls"] = os.environ.get(file_calls.VARIABLE, "")
     pipes = [os.pipe(), os.pipe()]
     standard = [os.open(os.devnull, os.O_RDONLY), *(write for _, write in pipes)]
     try:
