@@ -12,8 +12,20 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from .harness import file_calls
 from .harness.deployment import Deployment, dev_agent, durable_agent, six_processes
 from .harness.program import Program, this_rostra
+
+
+@pytest.fixture(scope="module")
+def no_file_calls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Fails if the event loop of any agent of the file's tests has waited for a file."""
+    report = tmp_path_factory.mktemp("file-calls") / "report"
+    report.touch()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv(file_calls.VARIABLE, str(report))
+        yield
+    assert not report.read_text(), f"use on_disk for these calls:\n{report.read_text()}"
 
 
 @pytest.fixture(scope="module")

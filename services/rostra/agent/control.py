@@ -19,6 +19,7 @@ from rostra.agent.node.node import Node
 from rostra.agent.node.own import LAST_ANSWER_S
 from rostra.agent.process import Role
 from rostra.common.access.operations import GossipOperation
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import GossipClient
@@ -127,7 +128,7 @@ class Control:
         return groups
 
     async def host_json(self) -> str:
-        return json.dumps(await asyncio.to_thread(host_facts, self._folder))
+        return json.dumps(await on_disk(host_facts, self._folder))
 
     async def join(self, addresses: Sequence[str], *, wan: bool) -> int:
         return await self._gossip.join(addresses, "wan" if wan else "lan")

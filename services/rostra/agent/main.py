@@ -38,7 +38,7 @@ from rostra.agent.config.reload import changes
 from rostra.agent.control import Control
 from rostra.agent.file_watch import FileWatch, Stamps, certificate_files, stamps_of
 from rostra.agent.folder import DataFolder
-from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process
+from rostra.agent.process import EXIT_FAILED, EXIT_OK, STOP_LIMIT_S, Process
 from rostra.agent.signals import hold_signals, ignore_signals, on_signals
 from rostra.agent.supervision import Manager, SupervisionPart
 from rostra.agent.vitals import Vitals
@@ -244,7 +244,8 @@ class _Agent:
         finally:
             await wiring.close()
             self.starts_again = told is not None and told.has_changed and not self._is_stopped
-            self._remove_pid_file()
+            if settings.logs.pid_file:
+                await asyncio.wait([on_disk(Path(settings.logs.pid_file).unlink, missing_ok=True)], timeout=STOP_LIMIT_S)
             ignore_signals()
             log.info("stopped")
 
@@ -379,7 +380,3 @@ class _Agent:
                     file.write(f"{os.getpid()}\n")
             except OSError as error:
                 raise RostraError(f"pid_file {path}: {error.strerror}") from None
-
-    def _remove_pid_file(self) -> None:
-        if self._loaded.settings.logs.pid_file:
-            Path(self._loaded.settings.logs.pid_file).unlink(missing_ok=True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
@@ -83,6 +84,7 @@ class Process:
         try:
             await self._start()
             on_started()
+            sys.dont_write_bytecode = True  # a late import must not write to a frozen disk
             disable_full_collections()  # keep_house runs them while the process is idle
             await self._run_roles()
         finally:

@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 
 from rostra.agent.config.settings import Acl, AclTokens
+from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.secret import SECRET, is_secret
 from rostra.errors import BadRequest, NotFound, RostraError
@@ -123,10 +124,10 @@ class AgentTokens:
         async with self._writing:
             if not is_first and self.set_by_api.get(slot) == secret:
                 return
-            before = self._stored if is_first or self._file is None else await asyncio.to_thread(_read, self._file)
+            before = self._stored if is_first or self._file is None else await on_disk(_read, self._file)
             stored = {name: value for name, value in {**before, slot: secret}.items() if value}
             if self._file is not None and (is_first or stored != before):
-                await asyncio.to_thread(_write, self._file, stored)
+                await on_disk(_write, self._file, stored)
             if self._file is not None or self._is_kept_elsewhere:
                 self._stored = stored
             self.set_by_api = {**self.set_by_api, slot: secret}

@@ -14,10 +14,12 @@ from prometheus_client import Gauge
 
 from rostra.agent.housekeeping import next_round
 from rostra.agent.own_ports import OwnPorts
+from rostra.common.disk_threads import on_disk
 from rostra.common.durations import format_duration
 from rostra.common.model.lag import Lag
 from rostra.common.part import Part
 from rostra.common.telemetry import troubles
+from rostra.common.telemetry.disk import measure_disks
 from rostra.errors import FOR_CLIENTS
 
 if TYPE_CHECKING:
@@ -43,11 +45,26 @@ class Vitals(Part):
 
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
-        measures = {**self._measures, "port_closed": ClosedPorts(OwnPorts().faults, clock).lag}
-        while True:
-            for kind, measure in measures.items():
-                _judge(kind, measure(), clock())
-            await next_round()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(_look_at_files(clock), name="vitals: files")
+            while True:
+                for kind, measure in self._measures.items():
+                    _judge(kind, measure(), clock())
+                await next_round()
+
+
+async def _look_at_files(clock: Callable[[], float]) -> None:
+    """Looks at the ports, of which some are files, and at the free space. If the disk hangs, only this task waits."""
+    _judge("port_closed", None, clock())
+    ports = await on_disk(OwnPorts)
+    faults: list[str] = []
+    closed = ClosedPorts(lambda: faults, clock)
+    while True:
+        if closed.is_due():
+            faults = await on_disk(ports.faults)
+            _judge("port_closed", closed.lag(), clock())
+            await on_disk(measure_disks)
+        await next_round()
 
 
 def _judge(kind: str, lag: Lag | None, now: float) -> None:
@@ -68,9 +85,12 @@ class ClosedPorts:
         self._open_at = -math.inf
         self._lag: Lag | None = None
 
+    def is_due(self) -> bool:
+        return self._clock() - self._open_at >= PORTS_S
+
     def lag(self) -> Lag | None:
         now = self._clock()
-        if now - self._open_at >= PORTS_S:
+        if self.is_due():
             if found := self._faults():
                 self._lag = Lag(now if self._lag is None else self._lag.since, " ".join(found))
             else:

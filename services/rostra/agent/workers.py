@@ -13,11 +13,14 @@ import os
 import random
 import signal
 import sys
+import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from rostra.agent.config.key import VARIABLE_PREFIX
+from rostra.common.disk_threads import on_disk
+from rostra.common.durable import replace_file
 from rostra.common.listening import UNIX
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.back_off import BackOff
@@ -60,6 +63,8 @@ class DnsWorkers:
         self._rng = rng
         self._running: set[asyncio.subprocess.Process] = set()
         self._restarts = 0
+        self._writing = threading.Lock()
+        self._changed = asyncio.Event()
         self._document: Mapping[str, Any] = {}
 
     def configure(self, effective: Mapping[str, Any], token: str = "") -> None:
@@ -76,9 +81,7 @@ class DnsWorkers:
             document["acl"] = {key: effective["acl"][key] for key in _OF_ACCESS_CONTROL} | {"tokens": {"dns": token}}
         self._document = document
         if self._running:
-            self._write()
-            for process in self._running:
-                process.send_signal(signal.SIGHUP)
+            self._changed.set()
 
     @property
     def ready(self) -> bool:
@@ -90,18 +93,33 @@ class DnsWorkers:
     async def run(self) -> None:
         """Runs until it is cancelled."""
         async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._pass_changes(), name="dns workers: configuration")
             for number in range(self._count):
                 tasks.create_task(self._keep(number), name=f"dns worker {number}")
 
     async def stop(self) -> None:
         """Removes the workers' configuration. The workers have ended with ``run``."""
-        self._file.unlink(missing_ok=True)
+        await on_disk(self._file.unlink, missing_ok=True)
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"dns_workers": {"running": str(len(self._running)), "restarts": str(self._restarts)}}
 
     def _write(self) -> None:
-        self._file.write_text(json.dumps(self._document))
+        with self._writing:
+            replace_file(self._file, json.dumps(self._document).encode())
+
+    async def _pass_changes(self) -> None:
+        while True:
+            await self._changed.wait()
+            self._changed.clear()
+            try:
+                await on_disk(self._write)
+            except OSError as error:
+                log.error("dns workers keep their former configuration", extra={"reason": error})
+                continue
+            for process in self._running:
+                if process.returncode is None:
+                    process.send_signal(signal.SIGHUP)
 
     async def _keep(self, number: int) -> None:
         back_off = BackOff(self._rng)
@@ -110,8 +128,8 @@ class DnsWorkers:
         environment = {name: value for name, value in os.environ.items() if not name.startswith(VARIABLE_PREFIX)}
         environment[PARENT_VARIABLE] = environment[WORKER_VARIABLE] = str(os.getpid())
         while True:
-            if not self._file.exists():  # another DNS service of the node has removed it at its end
-                self._write()
+            if not await on_disk(self._file.exists):  # another DNS service of the node has removed it at its end
+                await on_disk(self._write)
             process = await asyncio.create_subprocess_exec(*command, env=environment, stdout=asyncio.subprocess.DEVNULL)
             self._running.add(process)
             log.info("dns worker started", extra={"worker": number, "pid": process.pid})

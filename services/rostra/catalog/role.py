@@ -244,7 +244,10 @@ class CatalogRole:
 
     def _heritage(self) -> Heritage | None:
         admission = self._settings.admission
-        return None if admission is None else self.driver.state.store.access.heritage or admission.heritage()
+        if admission is None:
+            return None
+        in_files = self.secrets.in_files if self.secrets is not None else None
+        return self.driver.state.store.access.heritage or in_files or admission.heritage()
 
     def _build_subjects(self) -> None:
         parts = self._parts

@@ -30,6 +30,7 @@ class DiskThreads(Executor):
         self._calls: deque[tuple[Future[Any], Callable[[], object]]] = deque()
         self._news = threading.Condition()
         self._has_idle = False
+        self._is_closed = False
 
     def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         result: Future[T] = Future()
@@ -43,6 +44,13 @@ class DiskThreads(Executor):
             self._calls.append((result, partial(work, *args, **kwargs)))
         return result
 
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Lets the threads end after the last call. It neither waits nor cancels."""
+        with self._news:
+            self._is_closed = True
+            self._has_idle = False
+            self._news.notify()
+
     def _run(self) -> None:
         while self._run_next():
             pass
@@ -51,7 +59,7 @@ class DiskThreads(Executor):
         """Returns False if this thread is no longer needed."""
         with self._news:
             while not self._calls:
-                if self._has_idle:
+                if self._has_idle or self._is_closed:
                     self._free += 1
                     return False
                 self._has_idle = True

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import re
 import ssl
@@ -14,6 +13,7 @@ from typing import Final
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from rostra.common.client_tls import client_context
+from rostra.common.disk_threads import on_disk
 from rostra.common.http_exchange import request_bytes
 from rostra.common.model.addresses import host_port
 from rostra.common.proxies import PORTS, proxy_for
@@ -85,7 +85,7 @@ def endpoint(url: SplitResult) -> tuple[str, int]:
 
 
 async def _reach(proxy: SplitResult) -> Streams:
-    tls = await asyncio.to_thread(client_context) if proxy.scheme == "https" else None
+    tls = await on_disk(client_context) if proxy.scheme == "https" else None
     try:
         return await open_streams(*endpoint(proxy), ssl=tls)
     except OSError as error:

@@ -64,6 +64,7 @@ class Driver:
         self._inbound_streams = 0
         self._buffered_bytes = 0
         self._outbound_streams = 0
+        self._hold: asyncio.Future[None] | None = None
 
     async def run(self, ready: asyncio.Event) -> None:
         """Serves until cancelled. Raises any error that the core raises."""
@@ -91,6 +92,10 @@ class Driver:
         result = run(self._loop.time())
         self._flush()
         return result
+
+    def hold_packets(self, until: asyncio.Future[None]) -> None:
+        """Delays the packets that the core has made together with the present events, and no others. Call it from ``on_events``."""
+        self._hold = until
 
     # Inputs
 
@@ -121,15 +126,22 @@ class Driver:
         output = self._core.take()
         if self._is_closed:
             return
-        assert self._packets is not None
         if output.events:
             self._on_events(output.events)
-        for address, data in output.packets:
-            self._packets.send(address, data)
-        self.counters["packets_sent"] += len(output.packets)
+        if self._hold is None:
+            self._send_packets(output.packets)
+        else:
+            self._hold.add_done_callback(lambda _: self._send_packets(output.packets))
+            self._hold = None
         for stream in output.streams:
             self._start_dial(stream)
         self._arm_timer()
+
+    def _send_packets(self, packets: Sequence[tuple[Address, bytes]]) -> None:
+        if self._packets is not None and not self._is_closed:
+            for address, data in packets:
+                self._packets.send(address, data)
+            self.counters["packets_sent"] += len(packets)
 
     def _arm_timer(self) -> None:
         deadline = self._core.deadline

@@ -5,14 +5,23 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
+from rostra.common.disk_threads import DiskThreads
 from rostra.errors import ConfigError, Unavailable
 from rostra.gossip.storage import KnownPeers, PoolStorage
 
 _log = logging.getLogger("rostra.gossip")
 
 _PEERS_EVERY_S: Final = 5.0
+_PATIENCE_S: Final = 4.0
+_THREAD: Final = DiskThreads(1, "gossip files")
+"""One thread keeps the writes in order."""
+
+
+def _in_order(write: Callable[[], None]) -> asyncio.Future[None]:
+    return asyncio.get_running_loop().run_in_executor(_THREAD, write)
 
 
 class Persistence:
@@ -23,7 +32,6 @@ class Persistence:
         self._storage = storage
         self._peers = peers
         self._peers_changed = asyncio.Event()
-        self._saving = asyncio.Lock()  # two writers of one file: the periodic task, and a graceful leave
 
     def load_keys(self, given: Sequence[bytes]) -> tuple[bytes, ...]:
         """Returns the stored keyring. If there is none, stores and returns the ``given`` keys. Raises ``ConfigError`` if the keyring cannot
@@ -43,8 +51,11 @@ class Persistence:
     def load_peers(self) -> KnownPeers:
         return self._storage.load_peers() if self._storage is not None else KnownPeers()
 
-    def save_keys(self, keys: Sequence[bytes]) -> None:
-        """Writes the keyring synchronously: it is on disk before the response confirms the change. This is rare, and the file is small."""
+    def save_keys(self, keys: Sequence[bytes]) -> asyncio.Future[None] | None:
+        """Starts to write the keyring. The response that confirms the change must wait for the result, if there is one."""
+        return None if self._storage is None else _in_order(partial(self._write_keys, keys))
+
+    def _write_keys(self, keys: Sequence[bytes]) -> None:
         try:
             if self._storage is not None:
                 self._storage.save_keys(keys)
@@ -52,11 +63,11 @@ class Persistence:
             where = {"pool": self._pool, "error": error.strerror}
             _log.error("the keyring could not be written: after a restart this member would use the old one", extra=where)
 
-    def replace_keys(self, keys: Sequence[bytes]) -> None:
+    async def replace_keys(self, keys: Sequence[bytes]) -> None:
         """As ``save_keys``, but raises ``Unavailable`` if the keyring cannot be written."""
         try:
             if self._storage is not None:
-                self._storage.save_keys(keys)
+                await _in_order(partial(self._storage.save_keys, keys))
         except OSError as error:
             raise Unavailable(f"the keyring of the {self._pool.upper()} pool cannot be written: {error.strerror}") from None
 
@@ -69,16 +80,17 @@ class Persistence:
         while True:
             await self._peers_changed.wait()
             self._peers_changed.clear()
-            await self.save_peers()
+            if self._storage is not None:
+                await self._start_saving_peers()
             await asyncio.sleep(_PEERS_EVERY_S)
 
     async def save_peers(self) -> None:
-        async with self._saving:
-            await asyncio.to_thread(self._write, self._peers())
+        """Writes the known peers. A stalled disk delays neither a leave nor a stop for long."""
+        if self._storage is not None:
+            await asyncio.wait([self._start_saving_peers()], timeout=_PATIENCE_S)
 
-    def save_peers_now(self) -> None:
-        """Writes the known peers in the calling thread, for shutdown."""
-        self._write(self._peers())
+    def _start_saving_peers(self) -> asyncio.Future[None]:
+        return _in_order(partial(self._write, self._peers()))
 
     def _write(self, peers: KnownPeers) -> None:
         """Logs a failed write instead of raising: a full disk must not end the membership in the pool."""

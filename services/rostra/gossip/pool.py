@@ -148,6 +148,7 @@ class Pool:
         """Reads the keyring and binds the address, so that problems with either are found before anything starts. ``run`` calls this if the
         caller did not."""
         if self._sockets is None:
+            self._known = self._persistence.load_peers()
             keys = self._persistence.load_keys(self.config.keys)
             self._keyring = Keyring(keys, is_private=self.config.has_private_keys) if keys else None
             self._sockets = transport.bind(self.config.bind_host, self.config.bind_port)
@@ -184,17 +185,19 @@ class Pool:
             faults.end()
             if self._belonging is not None:
                 self._belonging.end()
-            self._persistence.save_peers_now()
-            self._running = self._sockets = None
-            for waiting in self._exchanges.values():
-                waiting.cancel()
+            try:
+                await self._persistence.save_peers()
+            finally:
+                self._running = self._sockets = None
+                for waiting in self._exchanges.values():
+                    waiting.cancel()
 
     def _build(self, bound: Address) -> tuple[Core, Envelope]:
-        config, known = self.config, self._persistence.load_peers()
+        config, known = self.config, self._known
         address = Address.parse(config.advertise_host or bound.host, config.advertise_port or bound.port)
         if not address.is_usable:
             raise ConfigError([f"advertise: other members cannot send to {address.host}; set an address that they can reach"])
-        self._known, self._unheard = known, dict(known.members)
+        self._unheard = dict(known.members)
         if config.place is not None:
             has_addresses = bool(config.start_join or config.retry_join)
             self._belonging = Belonging(config.name, config.place, known.cluster, has_addresses=has_addresses)
@@ -372,12 +375,12 @@ class Pool:
         request = QueryRequest(operation.value, encode_serf(KeyRequest(key=key)), relay_factor=relay_factor, only=only)
         return await collect_key_responses(self.query(request), asked)
 
-    def set_keys(self, keys: Sequence[bytes]) -> None:
+    async def set_keys(self, keys: Sequence[bytes]) -> None:
         """Stores and uses these keys, primary first. From now on, this member ignores Serf's key queries, and broadcasts none."""
         keyring = self._own_keyring()
         keyring.is_private = True
         if Keyring(keys).keys != keyring.keys:
-            self._persistence.replace_keys(keys)
+            await self._persistence.replace_keys(keys)
             keyring.replace(keys)
 
     def _own_keyring(self) -> Keyring:
@@ -519,7 +522,8 @@ class Pool:
                     if (waiting := self._exchanges.get(exchange)) is not None and not waiting.done():
                         waiting.set_result(error)
                 case KeysChanged(keys=keys):
-                    self._persistence.save_keys(keys)
+                    if (saved := self._persistence.save_keys(keys)) is not None and self._running is not None:
+                        self._running[1].hold_packets(saved)
                 case Namesake() if self.config.pool == "lan":
                     report_namesake(event, self.name, self.config.tags)
                 case NameLost():

@@ -290,7 +290,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         if not request.keys or any(len(key) not in KEY_SIZES for key in request.keys):
             raise BadRequest("keys: at least one is needed, and each has 16, 24 or 32 bytes", field="keys")
         for pool in self._gossip.pools.values():
-            pool.set_keys(list(request.keys))
+            await pool.set_keys(list(request.keys))
         return gossip_pb2.SetKeysResponse()
 
     async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:

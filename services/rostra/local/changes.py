@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Set
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Final
 
+from rostra.common.disk_threads import DiskThreads
 from rostra.errors import Busy
 from rostra.local.core import LocalState
 from rostra.local.records import Registered
@@ -22,6 +23,7 @@ Change = Callable[[LocalState, float], None]
 _Waiting = tuple[Change, "asyncio.Future[Set[str]]"]
 
 MAX_WAITING: Final = 1024
+CLOSE_S: Final = 2.0
 
 
 class Changes:
@@ -34,7 +36,7 @@ class Changes:
         self._kept: dict[str, Registered] = {}
         self._waiting: list[_Waiting] = []
         self._news = asyncio.Event()
-        self._thread = ThreadPoolExecutor(1, thread_name_prefix="local store")
+        self._thread = DiskThreads(1, "local store")
 
     def open(self, make: Callable[[LocalState, dict[str, Registered], float], None]) -> None:
         """Reads the stored registrations. ``make`` puts into the state those that are still wanted; the others are removed from disk."""
@@ -68,9 +70,10 @@ class Changes:
             await self._make_all([(change, done) for change, done in batch if not done.cancelled()])
 
     def close(self) -> None:
-        """Waits for the write in progress. Changes that still wait are lost with the process."""
+        """Waits for the write in progress, unless the disk is stalled. Changes that still wait are lost with the process."""
+        with suppress(TimeoutError):
+            self._thread.submit(self._store.close).result(CLOSE_S)
         self._thread.shutdown()
-        self._store.close()
 
     async def _make_all(self, batch: list[_Waiting]) -> None:
         loop = asyncio.get_running_loop()

@@ -60,7 +60,6 @@ def install(patch, site):
     patch.setattr("rostra.common.rpc.time_slices.perf_counter", lambda: 0.0)
     patch.setattr("rostra.common.rpc.time_slices.thread_time", lambda: 0.0)
     patch.setattr("rostra.catalog.backup.destinations.LEFT_FREE_BYTES", (0, 0))
-    patch.setattr(rostra.catalog.backup.schedule, "_in_thread", lambda *work: site.clock.run_in_executor(None, *work))
     patch.setattr(rostra.agent.compose.admission, "server_context", lambda *arguments, **keywords: None)
     for name, module in tuple(sys.modules.items()):
         if name.startswith("rostra.agent.admission.") and hasattr(module, "client_context"):

@@ -8,8 +8,9 @@ import os
 import socket
 from pathlib import Path
 
+from prometheus_client import REGISTRY
+
 from rostra.agent.syslog import LINE_MAX_BYTES, Syslog
-from rostra.common.telemetry.log_queue import QUEUE
 from rostra.common.telemetry.logs import Output, never_waiting
 
 
@@ -26,14 +27,14 @@ def test_a_syslog_that_is_absent_or_full_holds_nobody_up_and_is_told_what_it_los
 
     path = str(tmp_path / "log")
     with contextlib.closing(Output("syslog", Syslog(path, 17))) as handler, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as syslog:
-        dropped = QUEUE.dropped["syslog"]
+        dropped = REGISTRY.get_sample_value("rostra_log_lines_dropped_total", {"output": "syslog"})
         say("before")
         syslog.bind(path)
         syslog.setblocking(False)
         say("one\n" + "x" * 100_000)
         lost, one, long = received()
         assert lost.endswith(b": log lines were dropped, because the output did not take them")
-        assert QUEUE.dropped["syslog"] == dropped + 1
+        assert REGISTRY.get_sample_value("rostra_log_lines_dropped_total", {"output": "syslog"}) == dropped + 1
         assert (one, len(long)) == (b"<139>rostra[%d]: one" % os.getpid(), LINE_MAX_BYTES)
         with never_waiting():
             for number in range(2000):

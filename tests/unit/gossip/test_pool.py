@@ -207,7 +207,7 @@ async def test_a_member_with_private_keys_ignores_key_queries(pools: Pools, tmp_
     old, new, other = bytes(16), bytes(32), bytes(24)
     storage = PoolStorage(tmp_path, "lan")
     a = await pools.start("a", keys=[old], storage=storage)
-    a.set_keys([old, new])
+    await a.set_keys([old, new])
     if is_restarted:
         await pools.stop(a)
         a = await pools.start("a", keys=[old], storage=storage, has_private_keys=True)
@@ -229,7 +229,7 @@ async def test_keys_that_cannot_be_stored_are_not_used(pools: Pools, tmp_path: P
     (tmp_path / "lan.keyring").unlink()
     (tmp_path / "lan.keyring").mkdir()
     with pytest.raises(Unavailable, match="cannot be written"):
-        a.set_keys([bytes(32)])
+        await a.set_keys([bytes(32)])
     assert a.keys == (bytes(16),)
 
 

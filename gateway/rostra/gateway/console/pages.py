@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from rostra.common.disk_threads import on_disk
 from rostra.common.first_use import check_version, first_use
 from rostra.errors import RostraError
 from rostra.gateway import metrics
@@ -99,8 +100,8 @@ class Console:
         async with self._assets_lock:
             if self._assets is None:
                 with first_use("the files of the web console"):
-                    check_version()
-                    self._assets = await asyncio.to_thread(Assets)
+                    await on_disk(check_version)
+                    self._assets = await on_disk(Assets)
             return self._assets
 
     async def _page(self, below: str, query: str, encodings: str) -> Answer | StreamedAnswer:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Callable
 from typing import Final
 
 from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.authorities import Authorities, Authority
 from rostra.errors import Unavailable
 
@@ -20,14 +22,16 @@ class AuthorityFiles:
         self._folder = folder
         self._clock = clock
         self._look_at = 0.0
+        self._looking = asyncio.Lock()
         self._stamps: Stamps = {}
         self._found = Authorities(0, ())
 
-    def read(self) -> Authorities:
+    async def read(self) -> Authorities:
         """Raises ``Unavailable`` if none is known."""
-        if (now := self._clock()) >= self._look_at:
-            self._look()
-            self._look_at = now + KEEP_S
+        async with self._looking:
+            if self._clock() >= self._look_at:
+                await on_disk(self._look)
+                self._look_at = self._clock() + KEEP_S
         if not self._found.all:
             raise Unavailable("this agent knows no authority yet: it has not got its certificate from a server")
         return self._found

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import Answer, Renew, Request, ShowAuthority
@@ -19,6 +19,7 @@ from rostra.agent.tls.authority import first_certificate
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.client_tls import client_context
+from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.admission import Issuer
 from rostra.common.model.identity import Identity
@@ -36,7 +37,7 @@ class AutoEncrypt:
         own: Certificates,
         token: Callable[[], str],
         view: GossipView,
-        load: Callable[[], None],
+        load: Callable[[], Awaitable[None]],
         environment: Environment = REAL,
     ) -> None:
         self._settings = settings
@@ -93,11 +94,12 @@ class AutoEncrypt:
         if not issuers:
             raise Unavailable("gossip shows no living server that issues certificates")
         issuers = sorted(random.sample(issuers, len(issuers)), key=lambda each: each.authority != self._issued_by)
-        request = Renew(self._identity.name, self._keys.public_key().decode(), self._token(), admission.dns_san, admission.ip_san)
+        key = await on_disk(self._keys.public_key)
+        request = Renew(self._identity.name, key.decode(), self._token(), admission.dns_san, admission.ip_san)
         answer = await first_answer((each.address for each in issuers), lambda address: self._ask(address, request))
-        await asyncio.to_thread(self._keys.keep_certificate, answer.certificate, answer.authority)
-        self._issued_by = self._keys.authority_name()
-        self._load()
+        await on_disk(self._keys.keep_certificate, answer.certificate, answer.authority)
+        self._issued_by = await on_disk(self._keys.authority_name)
+        await self._load()
         note_renewal(self._own, self._environment.date())
 
     async def _ask(self, address: str, request: Request) -> Answer:
@@ -115,9 +117,9 @@ class AutoEncrypt:
             except (Unavailable, ValueError) as error:
                 failure = Unavailable(f"the authority of another server is unknown: {error}")
                 continue
-            if authority not in (known := file.read_bytes() if file.exists() else b""):
-                await asyncio.to_thread(replace_file, file, known + authority)
+            if authority not in (known := await on_disk(lambda: file.read_bytes() if file.exists() else b"")):
+                await on_disk(replace_file, file, known + authority)
             self._trusted.add(issuer.authority)
-            self._load()
+            await self._load()
         if failure is not None:
             raise failure

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -15,6 +14,7 @@ from rostra.agent.admission.proof import is_signed
 from rostra.agent.config.admission import HOST_NAME
 from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.access import Membership
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Heritage, issuer_of
@@ -66,7 +66,7 @@ class Office:
         CLIENT.set(host)
         try:
             if isinstance(request, ShowAuthority):
-                return Answer(authority=self._authorities(), is_new=self._catalog.is_new, knows_edges=True)
+                return Answer(authority=await on_disk(self._authorities), is_new=self._catalog.is_new, knows_edges=True)
             async with self._failures.attempt(host, request):
                 answer = await (self._admit(request, host) if isinstance(request, Admit) else self._renew(request, host))
         except (BadRequest, Conflict, PermissionDenied) as error:
@@ -100,11 +100,11 @@ class Office:
             return await self._auto_encrypt(request)
         key = key_digest(read_public_key(request.key.encode()))
         report = Membership(key=key, address=host, epoch=request.epoch or 0, fetches_keys=request.epoch is not None)
-        own_key = self._keys.public_key()
+        own_key = await on_disk(self._keys.public_key)
         has_key = is_signed(request, own_key)
         if request.quiet and has_key and request.key.encode() == own_key:
             # A process of this server. The log may be out of reach until that process has the secrets of these files.
-            stored = await asyncio.to_thread(self._keys.heritage)
+            stored = await on_disk(self._keys.heritage)
             if stored.epoch > report.epoch:
                 return replace(self._with_servers(Answer(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
         known, secrets = await reports.take(request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet)
@@ -146,7 +146,7 @@ class Office:
         for name in request.names:
             if not HOST_NAME.fullmatch(name.lower()) or is_servers_name(name, self._names):
                 raise BadRequest(f"auto_encrypt.dns_san: {name[:255]!r} is no host name, or could be taken for a server's", field="dns_san")
-        authority, public = self._keys.authority(), read_public_key(request.key.encode())
+        authority, public = await on_disk(self._keys.authority), read_public_key(request.key.encode())
         names, addresses = [self._names.client, "localhost", *request.names], ["127.0.0.1", "::1", *request.addresses]
         signed = certify(authority, "client", public, self._keys.date(), self._keys.lifetime, names, addresses)
         return Answer(authority=authority.certificate.decode(), certificate=signed.decode())

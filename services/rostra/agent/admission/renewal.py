@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
@@ -22,6 +22,7 @@ from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.agent.housekeeping import ROUND_S, next_round
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.part import Part
 from rostra.common.role_clients.gossip import GossipClient
@@ -78,7 +79,8 @@ class Renewal(Part):
             await self._writer.keep_files()
 
     async def run(self) -> None:
-        with only_writer(self._settings):
+        with ExitStack() as locks:
+            await on_disk(locks.enter_context, only_writer(self._settings))
             await self._keep_renewing()
 
     async def _keep_renewing(self) -> None:
@@ -87,7 +89,7 @@ class Renewal(Part):
                 if self._gossip is not None:
                     tasks.create_task(self._view.follow(self._gossip), name="renewal: servers")
                 while True:
-                    self._follow_files()
+                    await self._follow_files()
                     has_more = self._writer is None or await self._writer.step()
                     await self._pause(is_short=has_more or self._is_due_soon())
         finally:
@@ -106,11 +108,11 @@ class Renewal(Part):
     def _is_due_soon(self) -> bool:
         return self._own.material.lifetimes[0].is_due(self._date() + timedelta(seconds=ROUND_S))
 
-    def _follow_files(self) -> None:
-        stamps = stamps_of([self._folder.certificate, self._folder.authority, self._folder.client_authorities])
+    async def _follow_files(self) -> None:
+        stamps = await on_disk(stamps_of, [self._folder.certificate, self._folder.authority, self._folder.client_authorities])
         if stamps != self._stamps:
             self._stamps = stamps
             try:
-                self._certificates.follow()
+                await self._certificates.follow()
             except RostraError as error:
                 log.error("the new certificate cannot be used", extra={"reason": error})

@@ -33,7 +33,7 @@ class ReplicaReporter(Reporter):
         await super()._store(answer)
         self._next_report_at = asyncio.get_running_loop().time() + EDGE_REPORT_S
 
-    def _failed(self, error: Exception) -> None:
+    async def _failed(self, error: Exception) -> None:
         if isinstance(error, PermissionDenied):
             raise RostraError(f"{error}. {ADVICE}") from None
-        super()._failed(error)
+        await super()._failed(error)

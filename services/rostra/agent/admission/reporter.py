@@ -27,6 +27,7 @@ from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.folder import Papers
 from rostra.common.client_tls import client_context
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Heritage, epoch_of, issuer_of
 from rostra.common.model.identity import Identity
@@ -59,7 +60,7 @@ class Reporter:
         own: Certificates,
         gossip: GossipClient,
         view: GossipView,
-        load: Callable[[], None],
+        load: Callable[[], Awaitable[None]],
         open_log: OpenLog | None = None,
         environment: Environment = REAL,
         siblings: Siblings | None = None,
@@ -152,9 +153,9 @@ class Reporter:
     async def _certify_itself(self) -> None:
         is_due = self._is_certificate_due()
         if is_due or not self._has_checked:
-            is_new = await asyncio.to_thread(self._keys.certify_server, self._names, self._address, is_due=is_due)
+            is_new = await on_disk(self._keys.certify_server, self._names, self._address, is_due=is_due)
             self._has_checked = self._times.is_owed = True
-            self._load()
+            await self._load()
             if is_new:
                 note_renewal(self._own, self._environment.date())
 
@@ -165,12 +166,12 @@ class Reporter:
         ports = {host_port(each.address, each.port): issuer.address for each in servers if (issuer := issuer_of(each))}
         if others == self._noted_servers and ports == self._noted_issuers:
             return
-        papers = self._papers()
+        papers = await on_disk(self._papers)
         present = sorted((each for each in others if others[each] is not MemberStatus.LEFT), key=lambda each: (others[each].value, each))
         kept = present[:MAX_SERVERS] or [each for each in papers.servers if each not in others]
         issuers = tuple(ports[each] for each in kept if each in ports) or (papers.issuers if kept else ())
         if set(kept) != set(papers.servers) or set(issuers) != set(papers.issuers):
-            await asyncio.to_thread(self._keys.folder.write_papers, replace(papers, servers=tuple(kept), issuers=issuers))
+            await on_disk(self._keys.folder.write_papers, replace(papers, servers=tuple(kept), issuers=issuers))
         self._noted_servers = others
         self._noted_issuers = ports
 
@@ -195,13 +196,13 @@ class Reporter:
             if self._own.material.chain != chain:
                 note_renewal(self._own, self._environment.date())
         except (RostraError, OSError) as error:
-            self._failed(error)
+            await self._failed(error)
             if isinstance(error, PermissionDenied) and self._is_refused_for_long() and not self._sees_others():
                 await self._take_from_log()
             return False
         self._open_log = None
         self._report_failures.end()
-        self._judge_file()
+        await self._judge_file()
         self._refused_since = None
         troubles.clear(REFUSED)
         self._must_join &= self._times.may_be_cut_off or not self._sees_others()
@@ -217,7 +218,7 @@ class Reporter:
 
         async def read(open_log: OpenLog) -> Heritage | None:
             async with open_log(self._identity.datacenter) as reader:
-                return await reader.secrets(self._papers())
+                return await reader.secrets(await on_disk(self._papers))
 
         if self._open_log is None:
             return
@@ -232,7 +233,7 @@ class Reporter:
         """A new server is refused until it has stored its record."""
         return self._refused_since is not None and _now() - self._refused_since > PATIENCE_S
 
-    def _failed(self, error: Exception) -> None:
+    async def _failed(self, error: Exception) -> None:
         now = _now()
         self._times.failed(now)
         if isinstance(error, PermissionDenied):
@@ -242,13 +243,13 @@ class Reporter:
         if not self._identity.server and self._is_certificate_due():
             RENEWALS.labels("failed").inc()
         if self._report_failures.note(error):
-            self._judge_file()
+            await self._judge_file()
 
-    def _judge_file(self) -> None:
+    async def _judge_file(self) -> None:
         """Warns once if the CA of the invitation or of ``cluster.json`` is still unknown."""
         fingerprint, self._unknown_authority = self._unknown_authority, b""
         with suppress(RostraError):  # the reports say that node.json is missing
-            if fingerprint and not self._papers().knows(fingerprint):
+            if fingerprint and not (await on_disk(self._papers)).knows(fingerprint):
                 advice = "rostra secrets export writes present files. To move this node to another cluster, use an empty data folder"
                 log.warning(UNKNOWN_FILE, extra={"folder": self._keys.folder.data, "advice": advice})
 
@@ -261,12 +262,11 @@ class Reporter:
         return papers
 
     async def _ask_any(self) -> Answer:
-        identity, papers = self._identity, self._papers()
+        identity, papers = self._identity, await on_disk(self._papers)
+        key = await on_disk(self._keys.public_key)
         quiet = self._is_apart or self._is_unconfirmed
-        request = Renew(
-            identity.name, self._keys.public_key().decode(), papers.token, epoch=self._epoch, advertised=identity.address, quiet=quiet
-        )
-        for_server = partial(signed, request, self._keys.folder.key.read_bytes())
+        request = Renew(identity.name, key.decode(), papers.token, epoch=self._epoch, advertised=identity.address, quiet=quiet)
+        for_server = partial(signed, request, await on_disk(self._keys.folder.key.read_bytes))
         context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
         tried: set[str] = set()
         reasons: list[Unavailable] = []
@@ -299,23 +299,24 @@ class Reporter:
             raise Unavailable("the log has older secrets than this server, until its catalog has stored these again")
         if not self._identity.server:
             takes = is_due or (answer.epoch > 0 and not has_same_terms(before.chain, answer.certificate.encode()))
-            await asyncio.to_thread(self._keys.keep_answer, answer.certificate if takes else "", answer.authority)
+            await on_disk(self._keys.keep_answer, answer.certificate if takes else "", answer.authority)
         elif answer.heritage is not None:
-            await asyncio.to_thread(self._keys.keep_heritage, answer.heritage, self._names, self._address)
+            await on_disk(self._keys.keep_heritage, answer.heritage, self._names, self._address)
         elif answer.epoch:
             raise Unavailable("the log does not say yet that this node is a server")
-        self._load()
+        await self._load()
         if not answer.epoch:
             return
         if "gossip" in self._settings.roles.run:
             keys = answer.heritage.gossip_keys if answer.heritage is not None else answer.gossip_keys
-            self._must_join |= keys != self._keys.gossip_keys()
+            stored = await on_disk(self._keys.gossip_keys)
+            self._must_join |= keys != stored
             await self._gossip.set_keys(keys)
         if self._own.material.authorities != before.authorities:
             await asyncio.sleep(2 * LOOK_S)  # the other processes in this folder load the files too
-        papers = self._papers()
+        papers = await on_disk(self._papers)
         if (new := replace(papers, epoch=answer.epoch, authorities=answer.authorities)) != papers:
-            await asyncio.to_thread(self._keys.folder.write_papers, new)
+            await on_disk(self._keys.folder.write_papers, new)
         if answer.epoch != self._epoch:
             log.info("took the secrets of the cluster", extra={"epoch": answer.epoch})
         self._epoch = answer.epoch

@@ -14,6 +14,7 @@ from grpc import aio
 from rostra.agent.assembly import Assembly
 from rostra.common.access.levels import Resource
 from rostra.common.access.questions import Question
+from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server, server_address
@@ -120,6 +121,6 @@ class DoorRights:
         self._is_on = is_on
         if self._note is not None:
             with contextlib.suppress(OSError):  # on a full disk, only the next start is less safe
-                await asyncio.to_thread(partial(replace_file, self._note, b"") if is_on else self._note.unlink)
+                await on_disk(partial(replace_file, self._note, b"") if is_on else self._note.unlink)
         if is_on:
             log.warning("the catalog has access control, and this process lacks the acl block")

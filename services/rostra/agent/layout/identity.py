@@ -24,6 +24,7 @@ from rostra.agent.housekeeping import next_round
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 from rostra.common.access.modes import enforces
+from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member
@@ -157,7 +158,7 @@ class NodeIdentity(Part):
         return ""
 
     async def _without_gossip(self, configured: Callable[[], Identity]) -> NodeFacts | None:
-        stored = None if self._file is None else await asyncio.to_thread(usable_facts, self._file, self._settings)
+        stored = None if self._file is None else await on_disk(usable_facts, self._file, self._settings)
         if stored is not None and not self._contradiction(stored.identity):
             return stored
         # DNS and the gateway write nothing in the node's name, so any identity serves. Only gossip knows if the API has set their tokens.
@@ -182,7 +183,7 @@ class NodeIdentity(Part):
         )
         if self._file is not None and facts != self._stored:
             with contextlib.suppress(OSError):  # a full disk must not end the process
-                await asyncio.to_thread(replace_file, self._file, msgspec.json.encode(facts))
+                await on_disk(replace_file, self._file, msgspec.json.encode(facts))
                 self._stored = facts
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from pathlib import Path
 
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.own import OwnProcess
+from rostra.common.disk_threads import on_disk
 from rostra.common.part import Part
 from rostra.v1.processes_pb2 import ProcessDisk
 
@@ -23,7 +23,7 @@ class LogDisk(Part):
 
     async def run(self) -> None:
         while True:
-            self._own.disk = await asyncio.to_thread(self._measure)
+            self._own.disk = await on_disk(self._measure)
             await next_round()
 
     def _measure(self) -> ProcessDisk:

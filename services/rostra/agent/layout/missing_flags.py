@@ -12,6 +12,7 @@ from rostra.agent.config.roles import NEEDS, WANTS
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout.identity import ANSWER_S, WARN_S
 from rostra.agent.vitals import PATIENCE_S
+from rostra.common.disk_threads import on_disk
 from rostra.common.listening import UNIX
 from rostra.common.model.addresses import reachable_ip, same_host
 from rostra.common.model.processes import ProcessState
@@ -65,7 +66,7 @@ class MissingFlags(Part):
         elif f"upstreams.{role}" not in self._given and assembly.path is not None:
             processes = assembly.control.node.listed()
             other = _running(processes).get(role)
-            if other is not None and self._cannot_work(role, processes) and not await asyncio.to_thread(_has_run_in, assembly.path, role):
+            if other is not None and self._cannot_work(role, processes) and not await on_disk(_has_run_in, assembly.path, role):
                 raise RostraError(f"-{role} is missing: {role} runs on {other.host} with another data folder. {_advice(role, other)}")
 
     def _cannot_work(self, role: str, processes: Sequence[NodeProcess]) -> bool:

@@ -25,6 +25,7 @@ from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
 from rostra.agent.node.isolation import Isolation
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
+from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.identity import Identity
 from rostra.common.model.processes import DOWN_TAG, ProcessState
@@ -301,7 +302,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             expected[HOSTS] = dict(self._hosts.by_role)
         if self._folder is not None and expected != self._stored:
             with contextlib.suppress(OSError):  # a full disk must not end gossip
-                await asyncio.to_thread(replace_file, self._folder / FILE, msgspec.json.encode(expected))
+                await on_disk(replace_file, self._folder / FILE, msgspec.json.encode(expected))
                 self._stored = expected
 
     async def _keep_probing(self) -> None:

@@ -10,6 +10,7 @@ from datetime import datetime
 from rostra.agent.config.settings import Tls, TlsSettings
 from rostra.agent.tls.lifetimes import Lifetime, ending
 from rostra.agent.tls.material import FOR_AGENTS, Material, read_material, utc_now
+from rostra.common.disk_threads import on_disk
 from rostra.errors import ConfigError
 
 log = logging.getLogger("rostra.agent")
@@ -109,9 +110,9 @@ class ProcessCertificates:
             raise ConfigError(problems)
         return lambda: self._take(found)
 
-    def follow(self) -> None:
+    async def follow(self) -> None:
         """Reads the files of the sections that the agent writes itself, and no others. Raises like ``reload``."""
-        found = [(each, each.read()) for each in self.all if each.settings.renews_itself or each.settings.client_authorities]
+        found = [(each, await on_disk(each.read)) for each in self.all if each.settings.renews_itself or each.settings.client_authorities]
         if any(material != each.material for each, material in found):
             self._take(found)
 

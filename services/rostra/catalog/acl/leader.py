@@ -16,6 +16,7 @@ from rostra.catalog.acl.expired_tokens import RemovalDate
 from rostra.catalog.acl.first_token import check_closed, check_first_token, has_begun, next_first_token
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.parts import CatalogParts
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, BeginAccess, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
@@ -54,7 +55,7 @@ class AccessLeader:
     async def bootstrap(self, token: Token, request_id: bytes) -> None:
         """Creates the first management token, or another one if the reset file permits it. Then removes the file. The state must be
         fresh: what it refuses is not proposed."""
-        reset_index = await asyncio.to_thread(self._read_reset_file)
+        reset_index = await on_disk(self._read_reset_file)
         if request_id not in self._driver.state.results:
             if self._settings.first_tokens is not None:
                 check_closed(self._driver.state.store, reset_index)
@@ -62,7 +63,7 @@ class AccessLeader:
         await self._writes.write(BeginAccess(token, reset_index=reset_index), request_id=request_id)
         if not reset_index or self._settings.reset_file is None:
             return
-        await asyncio.to_thread(self._settings.reset_file.unlink, missing_ok=True)
+        await on_disk(self._settings.reset_file.unlink, missing_ok=True)
         old = [
             each.accessor_id for each in self._driver.state.store.access.tokens if _manages(each) and each.accessor_id != token.accessor_id
         ]

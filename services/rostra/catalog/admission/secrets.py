@@ -6,6 +6,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
@@ -16,6 +17,7 @@ from rostra.catalog.admission.older_clients import give_keys
 from rostra.catalog.admission.steps import followers_of, gossip_step, next_step
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.access import SetSecrets
 from rostra.common.model.admission import EPOCH_TAG, Heritage, is_before_reports
 from rostra.common.model.consistency import Consistency
@@ -57,6 +59,10 @@ class SecretsKeeper:
         self, parts: CatalogParts, members: MemberTracker, consensus: ConsensusClient, gossip: GossipClient, settings: SecretsSettings
     ) -> None:
         self.settings = settings
+        self.in_files: Heritage | None = None
+        """The secrets in this server's files, kept fresh while the log has none. None: they could not be read."""
+        with suppress(RostraError):
+            self.in_files = settings.on_disk()
         self._parts = parts
         self._members = members
         self._consensus = consensus
@@ -123,7 +129,9 @@ class SecretsKeeper:
             pause_s = LOOK_S * (1 + len(self._members.members) // 1000)
             try:
                 if await self._do_what_is_due():
-                    await self._changed.wait()
+                    with suppress(TimeoutError):  # until the log has secrets, gossip may change the keys in the files
+                        async with asyncio.timeout(pause_s if self.present is None else None):
+                            await self._changed.wait()
                     continue
             except RostraError as error:
                 log.debug("the secrets cannot be kept yet", extra={"reason": error})
@@ -134,6 +142,7 @@ class SecretsKeeper:
         """Returns whether nothing is left to do."""
         secrets, is_leader = self.present, self._parts.leadership.current.is_leader
         if secrets is None:
+            self.in_files = await on_disk(self.settings.on_disk)
             if is_leader:
                 await self._store_first()
             return not is_leader
@@ -166,14 +175,15 @@ class SecretsKeeper:
             return
         if self._members.settled or len((await self._consensus.get_configuration()).members) == 1:
             await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)
-            if self.present is None and (on_disk := self._parts.heritage()) is not None:
-                await self.write(on_disk)
+            self.in_files = await on_disk(self.settings.on_disk)
+            if self.present is None:
+                await self.write(self.in_files)
 
     async def _store_lost(self) -> bool:
         """Brings the files of this server into a log that was put back, as by a restore of etcd: the nodes no longer trust its secrets,
         and these may have leaked. An epoch can only rise by one. It must pass the former one, so that every node reports. Returns whether
         the log was behind the files."""
-        newest = self._lost or self.settings.on_disk()
+        newest = self._lost or await on_disk(self.settings.on_disk)
         if self._lost is None:
             if self._epoch >= newest.epoch:
                 return False

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import ONLY
 from rostra.common.backup.records import RestoreProgress
+from rostra.common.disk_threads import on_disk
 from rostra.common.durable import changing_folder
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
@@ -52,7 +53,7 @@ class FirstRestore:
         while True:
             try:
                 await self._restore()
-                await asyncio.to_thread(self._delete)
+                await on_disk(self._delete)
                 break
             except (BadRequest, OSError) as error:
                 raise RostraError(f"-init-from: {self._file} cannot be restored: {error}") from None
@@ -79,9 +80,9 @@ class FirstRestore:
                     self._show("restoring", step.done_bytes, step.total_bytes)
 
     async def _chunks(self) -> AsyncIterator[bytes]:
-        with await asyncio.to_thread(self._file.open, "rb") as file:
+        with await on_disk(self._file.open, "rb") as file:
             done, size = 0, os.fstat(file.fileno()).st_size
-            while data := await asyncio.to_thread(file.read, PIECE_BYTES):
+            while data := await on_disk(file.read, PIECE_BYTES):
                 self._show("checking", done, size)
                 done += len(data)
                 yield data

@@ -33,6 +33,7 @@ from rostra.common.backup.archive import Meta
 from rostra.common.backup.frames import LENGTH
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import Restored, RestoreProgress, advised_first_index, finding, identify
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.access import AccessRecord, Policy, Token
 from rostra.common.model.admission import Heritage
 from rostra.common.model.catalog import RestorePart, RestoreTerms, Revived
@@ -48,8 +49,6 @@ MAX_FILE_BYTES: Final = 1 << 30
 RESTORE_ID_BYTES: Final = 16
 MAX_CLUSTER_ID: Final = 64
 CHUNK_BYTES: Final = 64 * 1024
-IN_THREAD_BYTES: Final = 128 * 1024
-"""A larger part takes too long to compress and to write for the event loop."""
 LEFT_FREE_BYTES: Final = 1 << 30
 """The log may be on the disk of the temporary file, and needs room for the same parts. So the file leaves as much free as it takes, up to
 this amount."""
@@ -94,7 +93,7 @@ async def restore(
     which a part was applied. ``names`` are the records that the caller wants back. Raises ``BadRequest``, or any error of a write."""
     reader = SnapshotReader()
     maker = PartMaker(reader, secrets.token_bytes(RESTORE_ID_BYTES))
-    with _Spool() as spool:
+    async with await on_disk(_Spool) as spool:
         await _read(chunks, reader, maker, spool)
         await asyncio.to_thread(require_memory, reader.summary)
         revived = named_records(names, maker.access) if names else []
@@ -112,7 +111,8 @@ async def restore(
         first, started, told = maker.first_part(state().applied_index), time.perf_counter(), 0.0
         is_guarded = terms is not None and await _begin_guarded(propose, first, terms, state)
         number, done = int(is_guarded), 0
-        for frames in spool.parts():
+        parts = spool.parts()
+        while (frames := await on_disk(next, parts, None)) is not None:
             if time.perf_counter() >= told + PROGRESS_EVERY_S:
                 yield RestoreProgress(done, spool.size)
                 told = time.perf_counter()
@@ -259,24 +259,21 @@ class _Spool:
 
     def __init__(self) -> None:
         self.size = 0
-        with _on_disk():
+        with _needing_room():
             self._file: IO[bytes] = tempfile.TemporaryFile(prefix="rostra-restore-")  # noqa: SIM115 (closed on exit)
 
-    def __enter__(self) -> _Spool:
+    async def __aenter__(self) -> _Spool:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    async def __aexit__(self, *_: object) -> None:
         with suppress(OSError):  # what is left to write is of no use
-            self._file.close()
+            await asyncio.shield(on_disk(self._file.close))
 
     async def add(self, frames: bytes) -> None:
-        if len(frames) > IN_THREAD_BYTES:
-            await asyncio.to_thread(self._write, frames)
-        else:
-            self._write(frames)
+        await on_disk(self._write, frames)
 
     def parts(self) -> Iterator[bytes]:
-        with _on_disk():
+        with _needing_room():
             self._file.seek(0)
             while head := self._file.read(LENGTH.size):
                 yield self._file.read(*LENGTH.unpack(head))
@@ -284,7 +281,7 @@ class _Spool:
     def _write(self, frames: bytes) -> None:
         data = packed(frames)
         self.size += LENGTH.size + len(data)
-        with _on_disk():
+        with _needing_room():
             disk = os.fstatvfs(self._file.fileno())
             if disk.f_blocks and (free := disk.f_bavail * disk.f_frsize) < len(data) + min(self.size, LEFT_FREE_BYTES):
                 raise OSError(f"it has {self.size} bytes so far, and the {free} free bytes are left to the log")
@@ -292,7 +289,7 @@ class _Spool:
 
 
 @contextmanager
-def _on_disk() -> Iterator[None]:
+def _needing_room() -> Iterator[None]:
     try:
         yield
     except OSError as error:

@@ -8,14 +8,12 @@ that seals, or whose cluster admits its nodes, saves once after its start, and t
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
 import logging
-import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final, NamedTuple, TypeVar
+from typing import IO, Final, NamedTuple
 from urllib.parse import quote
 
 from rostra.catalog import metrics
@@ -31,13 +29,13 @@ from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import OUTDATED, SEALED_ENDING, BackupReport, file_name, prefix_and_time
 from rostra.common.backup.seal import Opener, Sealer
 from rostra.common.backup.sources import AHEAD_S
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.consistency import Consistency
 from rostra.common.rpc.time_slices import TimeSlice
 from rostra.errors import NoLeader, NotReady
 
 log = logging.getLogger("rostra.catalog")
 
-T = TypeVar("T")
 
 LOOK_S: Final = 1.0
 FIRST_RETRY_S: Final = 5.0
@@ -186,7 +184,7 @@ class BackupSchedule:
 
     async def _cluster_files(self) -> list[Stored]:
         """The scheduled backups of all servers of this cluster, with the times in their names, the newest first."""
-        files = await _in_thread(self._destination.files, self._cluster_prefix())
+        files = await on_disk(self._destination.files, self._cluster_prefix())
         dated = (each._replace(time_s=named[1]) for each in files if (named := prefix_and_time(each.name)))
         return newest_first(dated, self._clock() + AHEAD_S)
 
@@ -205,7 +203,7 @@ class BackupSchedule:
         try:
             for each in self._surplus(await self._own_files()):
                 try:
-                    await _in_thread(self._destination.delete, each.name)
+                    await on_disk(self._destination.delete, each.name)
                 except Exception as error:
                     problem = problem or f"{each.name}: {error}"
                     if not self._is_recent(self.report.last_s):  # slow refusals must not hold up the next backup
@@ -229,13 +227,13 @@ class BackupSchedule:
         recipient, heritage = sealing(parts, may_seal=True)
         name, sealer = file_name(self._prefix, time_s, is_sealed=bool(recipient)), Sealer(recipient) if recipient else None
         backup = Backup(parts.driver.state, parts.driver.cluster_id, parts.identity.datacenter, in_consuls_format=True, heritage=heritage)
-        draft = await _in_thread(destination.draft, self._prefix)
+        draft = await on_disk(destination.draft, self._prefix)
         try:
             size = await self._write(sealer.seal(backup.file()) if sealer else backup.file(), draft)
             await _verify(draft, sealer.reader() if sealer else None)
-            await _in_thread(destination.publish, draft, name)
+            await on_disk(destination.publish, draft, name)
         finally:
-            await asyncio.wait([_in_thread(destination.discard, draft)], timeout=DISCARD_S)
+            await asyncio.wait([on_disk(destination.discard, draft)], timeout=DISCARD_S)
         log.info("backup saved and verified", extra={"to": self._to, "file": name, "index": backup.index, "bytes": size})
         self._pause_ends_at = time.monotonic() + max(LEAST_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - began_at))
         if not self._is_recent(self._regular_s):
@@ -263,23 +261,23 @@ class BackupSchedule:
     async def _append(self, draft: IO[bytes], data: bytes, size: int, *, is_last: bool = False) -> None:
         """``size`` is that of the draft with the data."""
         try:
-            await _in_thread(check_room, draft, size, self._data_dir)
+            await on_disk(check_room, draft, size, self._data_dir)
         except NoRoom:
             if not isinstance(self._destination, FolderDestination):
                 raise
             files = await self._own_files()
             await self._make_room(draft, size if is_last or not files else max(size, files[0].size), files)
-        await _in_thread(append, draft, data)
+        await on_disk(append, draft, data)
 
     async def _make_room(self, draft: IO[bytes], expected_size: int, files: list[Stored]) -> None:
         """Deletes the oldest files, but none if the backup would fail all the same. Then it raises ``NoRoom``."""
         try:
-            await _in_thread(check_room, draft, expected_size, self._data_dir)
+            await on_disk(check_room, draft, expected_size, self._data_dir)
         except NoRoom as error:
             if not (oldest := for_room(files, error.missing_bytes)):
                 raise
             for each in oldest:
-                await _in_thread(self._destination.delete, each.name)
+                await on_disk(self._destination.delete, each.name)
             log.warning("old backups deleted early, to make room", extra={"to": self._to, "files": len(oldest), "reason": str(error)})
 
     def _show(self, report: BackupReport) -> None:
@@ -293,7 +291,7 @@ class BackupSchedule:
 
 async def _verify(draft: IO[bytes], opener: Opener | None) -> None:
     """Reads the file as a restore does. Raises ``BadSnapshot``."""
-    await _in_thread(rewind, draft)
+    await on_disk(rewind, draft)
     reader, time_slice = SnapshotReader(), TimeSlice()
 
     async def check(data: bytes) -> None:
@@ -302,24 +300,9 @@ async def _verify(draft: IO[bytes], opener: Opener | None) -> None:
                 if time_slice.is_over():
                     await time_slice.next()
 
-    while data := await _in_thread(draft.read, PIECE_BYTES):
+    while data := await on_disk(draft.read, PIECE_BYTES):
         for plain in opener.feed(data) if opener else [data]:
             await check(plain)
     if opener:
         await check(opener.finish())
     reader.finish()
-
-
-def _in_thread(work: Callable[..., T], *arguments: object) -> asyncio.Future[T]:
-    """Unlike ``asyncio.to_thread``, it lets the process end while the work hangs."""
-    result: concurrent.futures.Future[T] = concurrent.futures.Future()
-    result.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            result.set_result(work(*arguments))
-        except Exception as error:
-            result.set_exception(error)
-
-    threading.Thread(target=run, name="backup", daemon=True).start()
-    return asyncio.wrap_future(result)

@@ -6,13 +6,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Final
 
 from msgspec import Struct
 
 from rostra.catalog import metrics
+from rostra.common.disk_threads import DiskThreads, on_disk
 from rostra.common.telemetry.logs import RotatingFile
 from rostra.errors import Unavailable
 
@@ -67,13 +67,13 @@ class AuditFile:
     async def open(self) -> None:
         """Opens the file. Raises ``Unavailable`` if that fails: an agent that must record all writes does not begin without it."""
         try:
-            await asyncio.to_thread(self._open)
+            await on_disk(self._open)
         except OSError as error:
             raise Unavailable(f"the audit log {self._settings.path} cannot be written: {(error.strerror or str(error)).lower()}") from None
 
     async def run(self) -> None:
         """Writes lines until cancelled, and then those that are left."""
-        loop, thread = asyncio.get_running_loop(), ThreadPoolExecutor(1, thread_name_prefix="audit log")
+        loop, thread = asyncio.get_running_loop(), DiskThreads(1, "audit log")
         try:
             while True:
                 await self._more.wait()

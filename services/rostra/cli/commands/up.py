@@ -7,11 +7,12 @@ sends them SIGTERM (``rostra.agent.workers.end_with_parent``).
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import signal
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from typing import Final
 
@@ -20,8 +21,10 @@ from rostra.agent.config.load import review
 from rostra.agent.workers import PARENT_VARIABLE
 from rostra.cli import exits
 from rostra.cli.flags import Parser
-from rostra.cli.output import complain, give_up_output, print_bytes, print_text
+from rostra.cli.output import complain, print_text
 from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.telemetry.log_queue import StreamSink, Writer, plain_notice
+from rostra.common.telemetry.logs import never_waiting
 from rostra.errors import BadRequest
 
 STOP_ORDER: Final = ("gateway", "dns", "local", "catalog", "consensus", "gossip")
@@ -57,7 +60,8 @@ def run(arguments: Sequence[str]) -> int:
             raise BadRequest("rostra up: -dev: the processes meet in a data folder, and with -dev there is none; leave it out")
         if "roles" in found.loaded.given or not settings.server.enabled:
             raise BadRequest("rostra up: -roles, -server=false: it starts all six roles of a server; use rostra agent for fewer")
-        return asyncio.run(_Starter(flags, settings.server.data_dir).run())
+        with never_waiting():
+            return asyncio.run(_Starter(flags, settings.server.data_dir).run())
 
 
 def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
@@ -75,6 +79,21 @@ def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
     return flags
 
 
+class _Terminal(StreamSink):
+    """Standard output. Calls ``on_loss``, in any thread, if the terminal or the reader of the pipe is gone."""
+
+    def __init__(self, on_loss: Callable[[], object]) -> None:
+        super().__init__(sys.stdout)
+        self._on_loss = on_loss
+
+    def write(self, level: int, lines: bytes) -> None:
+        try:
+            super().write(level, lines)
+        except OSError:
+            with suppress(RuntimeError):  # the event loop has ended
+                self._on_loss()
+
+
 class _Starter:
     """Runs the processes until a signal comes, one fails by itself, or all have ended."""
 
@@ -89,6 +108,7 @@ class _Starter:
     async def run(self) -> int:
         """Returns the exit code: 1 if a process has failed, or did not stop in time."""
         loop = asyncio.get_running_loop()
+        self._output = Writer("stdout", _Terminal(lambda: loop.call_soon_threadsafe(self._stopping.set)), plain_notice)
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR2):
             loop.add_signal_handler(number, self._interrupt)
         loop.add_signal_handler(signal.SIGHUP, self._send_all, signal.SIGHUP)
@@ -159,13 +179,8 @@ class _Starter:
         self._show("up", [os.fsencode(text)])
 
     def _show(self, label: str, lines: Sequence[bytes]) -> None:
-        """Stops all if the lines cannot be written: the terminal, or the reader of the pipe, is gone."""
         start = f"{label:{LABEL_WIDTH}} | ".encode()
-        try:
-            print_bytes(b"".join(start + line + b"\n" for line in lines))
-        except OSError:
-            give_up_output()
-            self._stopping.set()
+        self._output.put(logging.INFO, b"".join(start + line + b"\n" for line in lines))
 
 
 def _send(process: asyncio.subprocess.Process, number: signal.Signals) -> None:

@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 import msgspec
 from msgspec import Raw, Struct
 
+from rostra.common.disk_threads import on_disk
 from rostra.common.http_exchange import ExchangeError, Response, Tail, exchange
 from rostra.common.http_route import HttpRoute, endpoint, http_url
 from rostra.common.kubernetes.kubeconfig import Access, read_access
@@ -99,7 +100,7 @@ class Api:
     async def _get(self, path: str, query: Mapping[str, str], timeout_s: float, lines: _Lines | None = None) -> bytes:
         # Files are read for each request, because their tokens are replaced. What a plugin gave is kept until it fails.
         kept, self._kept = self._kept, None
-        access = kept or await asyncio.to_thread(read_access, self._kubeconfig)
+        access = kept or await on_disk(read_access, self._kubeconfig)
         route = HttpRoute(http_url(access.server, "the server of the cluster"), access.proxy)
         try:
             async with asyncio.timeout(timeout_s):

@@ -11,10 +11,12 @@ import os
 import select
 import stat
 import threading
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TextIO
+
+from prometheus_client import Counter
 
 MAX_BYTES: Final = 4 << 20
 ENTRY_BYTES: Final = 100
@@ -24,6 +26,8 @@ BATCH_BYTES: Final = select.PIPE_BUF
 FLUSH_S: Final = 2.0
 """The longest time that the outputs delay the exit."""
 
+DROPPED: Final = Counter("rostra_log_lines_dropped", "Lines of the log that an output did not take", ["output"])
+
 
 class LogQueue:
     """What the outputs of a process share."""
@@ -32,8 +36,6 @@ class LogQueue:
         self.lock = threading.RLock()
         self.progress = threading.Condition(self.lock)
         self.backlogs: list[Backlog] = []
-        self.dropped: Counter[str] = Counter()
-        """Lines since the start, by the name of the output."""
         self.has_threads = False
         """If false, the caller writes each line itself."""
         self._max_bytes = max_bytes
@@ -59,6 +61,7 @@ class Backlog:
         self.size = 0
         self.is_writing = False
         self._name = name
+        self._dropped = DROPPED.labels(name)
         self._queue = queue
         self._entries: deque[tuple[int, bytes]] = deque()
         self._lost = 0
@@ -80,7 +83,7 @@ class Backlog:
         count = lines.count(b"\n")
         with self._queue.lock:
             self._lost += count
-            self._queue.dropped[self._name] += count
+            self._dropped.inc(count)
 
     def take(self) -> tuple[list[bytes], int]:
         """Returns all entries, and the number of lines that were dropped before them."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from grpc import aio
 
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.channels import Connector, MetadataChannel
 from rostra.common.rpc.hello import make_hello
@@ -155,7 +156,7 @@ class Peers:
         if channel is None:
             return False
         stub = RaftServiceStub(channel)
-        size, checksum = snapshots.measure(meta)
+        size, checksum = await on_disk(snapshots.measure, meta)
         offer = raft_pb2.InstallSnapshotOffer(
             term=term,
             sender=peer_to_proto(self.own()),
@@ -168,7 +169,7 @@ class Peers:
         async with SnapshotStream(stub.InstallSnapshot, hello, raft_pb2.InstallSnapshotRequest(offer=offer)) as stream:
             offset = await stream.resume_at()
             chunks = snapshots.read(meta, offset)
-            while (data := await asyncio.to_thread(next, chunks, None)) is not None:
+            while (data := await on_disk(next, chunks, None)) is not None:
                 await stream.send(offset, data)
                 offset += len(data)
             return await stream.finish(offset) >= meta.index

@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import threading
 import uuid
 from collections.abc import Mapping
 from pathlib import Path
@@ -22,6 +23,7 @@ from typing import Final
 
 from grpc import aio
 
+from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.consensus.core.configuration import Configuration, decode_configuration
@@ -50,6 +52,7 @@ class Promises:
         self._path = folder / "bootstrap-promise" if folder is not None else None
         self._expect = expect
         self._promised = self._load()
+        self._promising = threading.Lock()
 
     @property
     def promised(self) -> Configuration | None:
@@ -58,7 +61,11 @@ class Promises:
 
     def promise(self, configuration: Configuration | None, expect: int) -> tuple[Configuration | None, str]:
         """Returns an earlier promise, and the reason for a refusal. An empty reason means that the promise is given, and durable. Without a
-        configuration it only returns the earlier promise, if there is one."""
+        configuration it only returns the earlier promise, if there is one. Call it in a thread."""
+        with self._promising:
+            return self._promise(configuration, expect)
+
+    def _promise(self, configuration: Configuration | None, expect: int) -> tuple[Configuration | None, str]:
         core = self._consensus.core
         if core.cluster_id:
             return None, f"this server belongs to cluster {core.cluster_id} already"
@@ -181,7 +188,7 @@ class Bootstrapper:
             answer = await self._ask(address, node_id, configuration)
             if not answer.promised:
                 raise Conflict(f"{address}: {answer.reason}")
-        _, reason = self._promises.promise(configuration, self._expect)
+        _, reason = await on_disk(self._promises.promise, configuration, self._expect)
         if reason:
             raise Conflict(reason)
         common_level = min(levels.get(peer, 0) for peer in configuration.by_id)

@@ -8,6 +8,7 @@ import zlib
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Protocol
 
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.hello import check_hello, describe, make_hello
 from rostra.common.rpc.status import detail_from_error
@@ -102,12 +103,12 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
                     return
         finally:
             if not finished:
-                writer.pause()
+                await self._consensus.state_machines.pause_snapshot(writer)
 
     async def PromiseBootstrap(self, request: raft_pb2.PromiseBootstrapRequest, context: Any) -> raft_pb2.PromiseBootstrapResponse:
         self._check_datacenter(request.hello)
         configuration = configuration_from_proto(request.configuration) if request.HasField("configuration") else None
-        earlier, reason = self._bootstrap.promise(configuration, request.expect)
+        earlier, reason = await on_disk(self._bootstrap.promise, configuration, request.expect)
         return raft_pb2.PromiseBootstrapResponse(
             promised=configuration is not None and not reason,
             earlier=configuration_to_proto(earlier) if earlier is not None else None,

@@ -224,6 +224,10 @@ class StateMachines(Attachments):
         """Opens a snapshot of ``size`` bytes that the leader sends. An interrupted one is resumed at the ``offset`` of the writer."""
         return await self._snapshots.begin(meta, size)
 
+    async def pause_snapshot(self, writer: SnapshotWriter) -> None:
+        """Closes a snapshot that has come in part, so that it can be resumed."""
+        await self._snapshots.release(writer.pause)
+
     async def write_snapshot(self, writer: SnapshotWriter, chunk: bytes) -> None:
         """Adds a chunk of the leader's snapshot. It will replace the state, so the primary is asked for none while chunks arrive."""
         await self._snapshots.write(writer, chunk)

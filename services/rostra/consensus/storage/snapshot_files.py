@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from typing import TypeVar, TypeVarTuple
 
+from rostra.common.disk_threads import DiskThreads
 from rostra.consensus.core.model import SnapshotMeta
 from rostra.consensus.storage.snapshots import SnapshotStore, SnapshotWriter
 from rostra.consensus.storage.storage import StorageDamaged, StorageFull
@@ -20,7 +21,7 @@ class SnapshotFiles:
 
     def __init__(self, store: SnapshotStore) -> None:
         self.store = store
-        self._thread = ThreadPoolExecutor(1, thread_name_prefix="consensus-snapshots")
+        self._thread = DiskThreads(1, "consensus-snapshots")
         self.running: object | None = None
         """Stands for the operation that the thread is in, if any."""
 
@@ -38,7 +39,7 @@ class SnapshotFiles:
                 await self._write(writer.write, chunk)
             await self._write(writer.finish)
         except BaseException:
-            writer.discard()
+            await self.release(writer.discard)
             raise
         return writer.offset
 
@@ -68,9 +69,13 @@ class SnapshotFiles:
         """As ``SnapshotStore.discard_but``."""
         await self._write(self.store.discard_but, latest, keeps_previous)
 
+    async def release(self, close: Callable[[], None]) -> None:
+        """Closes a writer after its last operation, also if the caller is cancelled."""
+        await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._thread, close))
+
     def close(self) -> None:
-        """Ends the thread after its current operation. Does not wait for it."""
-        self._thread.shutdown(wait=False, cancel_futures=True)
+        """Ends the thread after its last operation. Does not wait for it."""
+        self._thread.shutdown(wait=False)
 
     async def _open(self, call: Callable[[*Values], SnapshotWriter], *values: *Values) -> SnapshotWriter:
         """Closes the file if the caller is cancelled while the thread opens it."""

@@ -16,6 +16,7 @@ from typing import Any, Final
 from msgspec import Struct, field
 
 from rostra.common.client_tls import OwnTls, accept_old_services, client_context
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
 from rostra.connecting.rules import in_order
 from rostra.connecting.streams import Streams, race
@@ -55,6 +56,7 @@ class Dialer(Struct):
     """Judges the IP address of each connection, for checks of external nodes. None: all are permitted."""
     _lookups: dict[str, asyncio.Future[list[str]]] = field(default_factory=dict)
     _contexts: dict[tuple[Tls, bool], ssl.SSLContext] = field(default_factory=dict)
+    _loading: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     @property
     def is_restricted(self) -> bool:
@@ -89,7 +91,7 @@ class Dialer(Struct):
                 return await asyncio.open_connection(address, port)
             name = (tls.server_name or (self.own.server_name if self.own is not None else "") or host).removesuffix(".")
             compares_name = tls.verify and "_" in name.partition(".")[0]  # OpenSSL matches no underscore with a wildcard
-            context = self.context(tls, checks_name=not compares_name)
+            context = await self._loaded_context(tls, checks_name=not compares_name)
             reader, writer = await asyncio.open_connection(address, port, ssl=context, server_hostname=name)
         except ssl.SSLError as error:
             raise DialError(reason(error)) from None
@@ -100,22 +102,31 @@ class Dialer(Struct):
             raise DialError(f"tls: failed to verify certificate: Hostname mismatch, certificate is not valid for '{name}'.")
         return reader, writer
 
+    async def _loaded_context(self, tls: Tls, *, checks_name: bool) -> ssl.SSLContext:
+        """As ``context``, but reads the files of the authorities in a thread."""
+        if self.own is None and tls.context is None and _context_key(tls, checks_name) not in self._contexts:
+            async with self._loading:
+                if _context_key(tls, checks_name) not in self._contexts:
+                    await on_disk(self.context, tls, checks_name=checks_name)
+        return self.context(tls, checks_name=checks_name)
+
     def context(self, tls: Tls, *, checks_name: bool = True) -> ssl.SSLContext:
         """Returns the TLS context for ``tls``, which is created only once. Without ``checks_name``, the caller must compare the name."""
         if self.own is not None:
             return self.own.context(is_verified=tls.verify, protocols=tls.protocols, checks_name=checks_name)
         if tls.context is not None:
             return tls.context
-        key = Tls(tls.verify, "", tls.protocols, tls.ca_file), checks_name
+        key = _context_key(tls, checks_name)
         context = self._contexts.get(key)
         if context is None:
-            context = self._contexts[key] = client_context(is_verified=tls.verify, protocols=tls.protocols)
+            context = client_context(is_verified=tls.verify, protocols=tls.protocols)
             context.check_hostname = tls.verify and checks_name
             if not self.is_strict:
                 accept_old_services(context)
             if tls.ca_file:
                 with contextlib.suppress(OSError):
                     context.load_verify_locations(tls.ca_file)
+            self._contexts[key] = context
         return context
 
     async def _look_up(self, host: str) -> list[str]:
@@ -170,6 +181,10 @@ class Dialer(Struct):
         except RuntimeError:
             raise DialError(f"dial tcp: lookup {host}: the system allows the agent no further thread") from None
         return await answer
+
+
+def _context_key(tls: Tls, checks_name: bool) -> tuple[Tls, bool]:
+    return Tls(tls.verify, "", tls.protocols, tls.ca_file), checks_name
 
 
 def _is_valid_for(certificate: Mapping[str, Any], name: str) -> bool:

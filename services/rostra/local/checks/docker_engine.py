@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from rostra.common.client_tls import client_context
+from rostra.common.disk_threads import on_disk
 from rostra.common.http_exchange import MAX_BODY, Response, Tail, exchange, request_bytes
 from rostra.connecting.streams import Streams
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
@@ -78,7 +79,7 @@ class DockerEngine:
         if scheme not in ("tcp", "http") or not host:
             raise DialError(f'DOCKER_HOST is "{self._host}": only unix://PATH and tcp://HOST:PORT are supported')
         if self._has_tls and self._tls is None:
-            self._tls = _client_tls(self._certificates)
+            self._tls = await on_disk(_client_tls, self._certificates)
         return await self._dialer.connect(host, port, self._tls)
 
 

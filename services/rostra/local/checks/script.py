@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from rostra.common.disk_threads import on_disk
 from rostra.common.durations import format_duration
 from rostra.common.http_exchange import Tail
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
@@ -32,7 +33,7 @@ class ScriptCheck:
         except TimeoutError:
             return critical(f"Timed out ({format_duration(self._timeout_s)}) running check\n\n{captured(tail, self._limit)}")
         except OSError as error:
-            return critical(_not_started(self._program, error))
+            return critical(await on_disk(_not_started, self._program, error))
         return Outcome(status_of(code), captured(tail, self._limit))
 
 

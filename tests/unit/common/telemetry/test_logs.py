@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from rostra.agent import housekeeping  # noqa: F401 - metrics are there once they are imported
 from rostra.common.rpc.caller import acting_for
-from rostra.common.telemetry import logs, metrics  # noqa: F401 - metrics are there once they are imported
+from rostra.common.telemetry import logs
 from rostra.common.telemetry.log_queue import MAX_BYTES
 from rostra.common.telemetry.report import log_metrics
 

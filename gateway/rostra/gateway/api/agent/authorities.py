@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Final
@@ -40,17 +40,17 @@ class AuthorityEndpoints(Subject):
             for path in ("/v1/connect/ca/roots", "/v1/agent/connect/ca/roots")
         ]  # fmt: skip
 
-    async def roots(self, read: Callable[[], Authorities], request: Request) -> Answer:
+    async def roots(self, read: Callable[[], Awaitable[Authorities]], request: Request) -> Answer:
         if other := self._other(request):
             raise HttpError(400, f"dc: an agent knows only the authorities of its own datacenter: ask an agent of {other}")
         as_pem = bool(request.parameters.get("pem")) and required_flag(request.parameters, "pem")
         options = self._options(request)
-        if options.index == read().index:
+        if options.index == (await read()).index:
             with self._query_slots, contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(options.wait_s):
-                    while options.index == read().index:  # noqa: ASYNC110 (another process may write the files)
+                    while options.index == (await read()).index:  # noqa: ASYNC110 (another process may write the files)
                         await asyncio.sleep(LOOK_S)
-        found = read()
+        found = await read()
         index = (b"X-Consul-Index", b"%d" % found.index)
         if as_pem:
             return Answer(200, ((b"Content-Type", PEM_TYPE.encode()), VARY, index), "".join(each.pem for each in found.all).encode())

@@ -105,7 +105,7 @@ class Backends(Struct, frozen=True, kw_only=True):
     """Returns why this process reaches no catalog; empty: it reaches one."""
     other_metrics: Callable[[], Awaitable[OtherMetrics]] | None = None
     """Asks the node's other processes for their metrics."""
-    authorities: Callable[[], Authorities] | None = None
+    authorities: Callable[[], Awaitable[Authorities]] | None = None
     """Returns the authorities that programs must trust. None: the cluster issues no certificates."""
     authorize: Authorize | None = None
     default_token: Callable[[], str] = lambda: ""

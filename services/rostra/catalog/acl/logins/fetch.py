@@ -15,6 +15,7 @@ from msgspec import DecodeError, Struct, json
 
 from rostra.catalog.acl.logins.addresses import Target, check_next, refuse_exposed
 from rostra.common.client_tls import client_context
+from rostra.common.disk_threads import on_disk
 from rostra.common.http_exchange import REDIRECTS, ExchangeError, Response, Tail, exchange
 from rostra.common.http_route import HttpRoute, ProxyError
 from rostra.errors import BadRequest, Unavailable
@@ -83,7 +84,7 @@ async def fetch(
         nonlocal through
         route = HttpRoute(urlsplit(target.origin), is_direct=is_direct)
         through = route.through or through
-        context = await asyncio.to_thread(_context, authorities) if target.is_tls else None
+        context = await on_disk(_context, authorities) if target.is_tls else None
         page = await _exchange(route, target, context, _request(route, target, token and f"{scheme} {token}", body, body_type))
         if route.through and not target.is_tls and body is None and page.status in _PROXY_FAILURES:
             raise ProxyError(f"{page.status_text}{route.through}")

@@ -1,0 +1,74 @@
+"""The event loop waits for no file and no pipe. Other files use ``no_file_calls`` too, for secure clusters, backups and etcd."""
+
+import base64
+import contextlib
+import os
+import signal
+import subprocess
+
+import pytest
+
+from tests.support.waiting import eventually
+
+from .harness.deployment import durable_agent, six_processes
+from .harness.program import this_rostra
+
+OLD, NEW = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
+
+
+@pytest.mark.parametrize("layout", [durable_agent, six_processes])
+def test_a_node_uses_all_its_files_from_threads(tmp_path, no_file_calls, layout):
+    log = tmp_path / "rostra.log"
+    flags = [f"-encrypt={OLD}", f"-log-file={log}", "-log-level=debug", "-log-rotate-bytes=9000", "-ui", "-enable-script-checks"]
+    access = 'acl { enabled = true, enable_token_persistence = true, tokens { initial_management = "root" } }'
+    node = layout(tmp_path, *flags, f"-hcl={access}", "-hcl=auto_reload_config = true")
+    node.api.act_for("root")
+    try:
+        node.start()
+        checks = [
+            {"CheckID": "beat", "TTL": "60s"},
+            {"CheckID": "script", "Args": ["no-such-program"], "Interval": "1s"},
+            {"CheckID": "tls", "HTTP": f"https://{node.http_address}", "Interval": "1s"},
+        ]
+        service = {"Name": "web", "Tags": ["a"], "EnableTagOverride": True, "Checks": checks}
+        node.api.put("/v1/agent/service/register", service).raise_for_status()
+        node.api.put("/v1/agent/check/pass/beat?note=well").raise_for_status()
+        node.api.put("/v1/agent/token/agent", {"Token": "root"}).raise_for_status()
+        eventually(lambda: all(each["Output"] for each in node.api.get("/v1/agent/checks").json().values()), 20.0)
+        for path in ("/ui/", "/v1/agent/self", "/v1/agent/host", "/v1/agent/metrics?format=prometheus"):
+            assert node.api.get(path).status_code < 400
+        node.cli("keyring", f"-install={NEW}")
+        assert NEW in (node.data / "gossip" / "lan.keyring").read_text()
+        for command in ("reload", "event -name=news", "services deregister -id=web", "snapshot save saved", "snapshot restore saved"):
+            node.cli(*command.split())
+        assert list(tmp_path.glob("rostra-*.log"))
+    finally:
+        node.stop()
+
+
+@pytest.fixture
+def full_pipe():
+    reading, writing = os.pipe()
+    os.set_blocking(writing, False)
+    with contextlib.suppress(BlockingIOError):
+        while True:
+            os.write(writing, bytes(4096))
+    os.set_blocking(writing, True)
+    yield writing
+    os.close(reading)
+    os.close(writing)
+
+
+def test_an_agent_starts_and_exits_while_nobody_reads_its_output(tmp_path, full_pipe):
+    program, log = this_rostra(), tmp_path / "rostra.log"
+    command = [*program.command, *durable_agent(tmp_path, f"-log-file={log}").commands["agent"]]
+    options = {"stdout": full_pipe, "stderr": full_pipe, "env": program.environment_in(tmp_path)}
+    with subprocess.Popen(command, **options) as agent:
+        try:
+            eventually(lambda: log.exists() and "synced" in log.read_text(), 60.0)
+            assert subprocess.run(command, timeout=60, check=False, **options).returncode == 1, "the data folder is in use"
+            agent.send_signal(signal.SIGTERM)
+            assert agent.wait(60) == 0
+        finally:
+            agent.kill()
+    assert "agent: stopped" in log.read_text()
