@@ -1,4 +1,4 @@
-"""The event loop waits for no file and no pipe. Other files use ``no_file_calls`` too, for secure clusters, backups and etcd."""
+"""The event loop waits for no file and no pipe. Tests of secure clusters use ``no_file_calls`` too."""
 
 import base64
 import contextlib

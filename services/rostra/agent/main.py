@@ -345,7 +345,7 @@ class _Agent:
         applied += [path for path in found.reloadable if path.startswith((*RATE_KEYS, "telemetry.")) and path not in applied]
         take_secrets = [await on_disk(prepare) for prepare in self._prepare_secrets]
         take_dns = control.prepare_dns(new.settings) if control.prepare_dns is not None and of_dns else None
-        take_tokens = control.prepare_tokens(new.settings.acl.tokens) if control.prepare_tokens is not None else None
+        take_tokens = await on_disk(control.prepare_tokens, new.settings.acl.tokens) if control.prepare_tokens is not None else None
         if control.reload_local is not None:  # even if the files are unchanged: their definitions replace changes made over the API
             await control.reload_local(new.settings)
         if take_tokens is not None:

@@ -13,6 +13,7 @@ from typing import Final
 from prometheus_client import Gauge
 
 from rostra.common.client_tls import OwnTls
+from rostra.common.late_writes import LateWrites
 from rostra.common.model.catalog import Check, HealthStatus, Service
 from rostra.common.model.lag import Lag
 from rostra.common.model.refused_entry import RefusedEntry
@@ -25,7 +26,6 @@ from rostra.local.checks.kept_results import KeptResults
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import Definitions, LocalState
 from rostra.local.credentials import CredentialRules, OwnTokens
-from rostra.local.late_writes import LateWrites
 from rostra.local.push import Push
 from rostra.local.records import Registered
 from rostra.local.rules import is_script

@@ -12,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.client_tls import OwnTls
+from rostra.common.late_writes import LateWrites
 from rostra.common.model.catalog import Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.role_clients.maintenance import MaintenanceClient
@@ -23,7 +24,6 @@ from rostra.local.definitions import definitions_from
 from rostra.local.driver import LocalDriver
 from rostra.local.event_servicer import EventServicer
 from rostra.local.events import EventLog, Gossip
-from rostra.local.late_writes import LateWrites
 from rostra.local.orders import Orders
 from rostra.local.servicer import Agent, AgentServicer
 from rostra.local.storage import LocalStore

@@ -18,8 +18,8 @@ from typing import Final
 
 import msgspec
 
+from rostra.common.late_writes import Schedule, at_once
 from rostra.common.model.catalog import HealthStatus
-from rostra.local.late_writes import Schedule, at_once
 
 log = logging.getLogger("rostra.local")
 

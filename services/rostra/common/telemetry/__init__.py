@@ -1,6 +1,7 @@
 """Logs and metrics of a process.
 
 ``logs``              text or JSON lines, files with rotation, taps for ``rostra monitor``
+``log_queue``         the bounded queue between the log and its outputs
 ``frequent``          events that a busy process logs for each request
 ``dns_names``         warnings about services that DNS cannot find
 ``metrics``           the numbers of the roles as Prometheus metrics

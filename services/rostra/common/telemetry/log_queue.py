@@ -25,6 +25,7 @@ BATCH_BYTES: Final = select.PIPE_BUF
 """A pipe does not mix a write of this size with those of other processes."""
 FLUSH_S: Final = 2.0
 """The longest time that the outputs delay the exit."""
+_HAS_NOWAIT: Final = hasattr(os, "pwritev") and hasattr(os, "RWF_NOWAIT")
 
 DROPPED: Final = Counter("rostra_log_lines_dropped", "Lines of the log that an output did not take", ["output"])
 
@@ -190,14 +191,14 @@ class StreamSink(Sink):
                 self._descriptor = stream.fileno()
                 mode = os.fstat(self._descriptor).st_mode
                 # A file on a frozen disk waits in spite of the flag.
-                self._takes_offers = hasattr(os, "RWF_NOWAIT") and (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode))
+                self._takes_offers = _HAS_NOWAIT and (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode))
 
     def offer(self, lines: bytes) -> int:
         """Writes to a pipe or a socket that has room. This needs no thread, and a process that is killed loses no line."""
         if self._takes_offers and self._descriptor is not None:
             try:
                 return os.pwritev(self._descriptor, [lines], -1, os.RWF_NOWAIT)
-            except OSError as error:
+            except (OSError, NotImplementedError) as error:
                 self._takes_offers = isinstance(error, BlockingIOError)  # older kernels refuse the flag
         return 0
 

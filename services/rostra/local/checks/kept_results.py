@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from rostra.common.late_writes import Schedule, at_once
 from rostra.common.model.catalog import Check, HealthStatus
-from rostra.local.late_writes import Schedule, at_once
 from rostra.local.ttl_states import TtlStates
 
 GRACE_S: Final = 60.0

@@ -1,4 +1,4 @@
-"""Writes the small files of the local role in a thread: heartbeats, results and tags. The last write of each file wins."""
+"""Writes small files in a thread, such as those of heartbeats. The last write of each file wins."""
 
 from __future__ import annotations
 

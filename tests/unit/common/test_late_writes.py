@@ -4,8 +4,8 @@ import asyncio
 import threading
 
 from rostra.common.disk_threads import MAX_THREADS, on_disk
+from rostra.common.late_writes import LateWrites
 from rostra.common.model.catalog import HealthStatus
-from rostra.local.late_writes import LateWrites
 from rostra.local.ttl_states import TtlStates
 
 
