@@ -1,4 +1,4 @@
-"""The event loop waits for no file and no pipe. Tests of secure clusters use ``no_file_calls`` too."""
+"""The event loop waits for no file and no pipe."""
 
 import base64
 import contextlib
@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from .admission.machines import site_in
 from .harness.deployment import durable_agent, six_processes
 from .harness.program import this_rostra
 
@@ -44,6 +45,16 @@ def test_a_node_uses_all_its_files_from_threads(tmp_path, no_file_calls, layout)
         assert list(tmp_path.glob("rostra-*.log"))
     finally:
         node.stop()
+
+
+def test_a_secure_cluster_admits_and_rotates_from_threads(tmp_path, no_file_calls):
+    with site_in(tmp_path) as site:
+        server = site.first("server")
+        client = site.machine("client").start(f"-invite={server.invite()}").serves()
+        server.cli("rotate", "authority")
+        server.cli("rotate", "gossip-key")
+        client.api.get("/v1/agent/connect/ca/roots").raise_for_status()
+        server.cli("reload")
 
 
 @pytest.fixture
