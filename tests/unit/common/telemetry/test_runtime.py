@@ -16,6 +16,7 @@ def value(name: str) -> float:
 
 
 async def test_every_gauge_has_a_value() -> None:
+    gc.collect()  # there may have been none since the import
     gauges = [name for name in RUNTIME.described if name.startswith("runtime.")]
     assert len(gauges) == 7
     for name in gauges:
