@@ -136,7 +136,7 @@ class Status(Subject):
         runners = of_runners([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
         try:
             async with asyncio.timeout(ANSWER_S):
-                unrun = await self._backends.console.count_unrun_checks(ReadOptions(consistency=Consistency.STALE))
+                unrun = await self._backends.console.of("").count_unrun_checks(ReadOptions(consistency=Consistency.STALE))
         except Unsupported:
             return runners and msgspec.structs.replace(runners, text=f"{runners.text} The server is too old to count unrun checks.")
         except (RostraError, TimeoutError):

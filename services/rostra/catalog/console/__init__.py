@@ -10,7 +10,6 @@
 ``impact``     what a node takes with it; pure
 ``finder``     the best hits for a text; pure
 ``locks``      locked keys with their sessions; pure
-``external``   the runner of each check of an external node; pure
 ``unrun``      counts the checks that nobody runs
 ``scans``      goes through instances and keys in slices
 ``messages``   rows as messages

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from rostra.catalog.console.external import Assignment, Assignments
 from rostra.catalog.console.finder import Hit
 from rostra.catalog.console.impact import Impact
 from rostra.catalog.console.locks import Lock
 from rostra.catalog.console.overview import Problem
 from rostra.catalog.console.rows import MILLISECOND_NS, InstanceRow, NodeRow, ServiceRow
 from rostra.catalog.console.window import R, Selected, Window
+from rostra.catalog.core.assignments import Assignment, Assignments
 from rostra.catalog.store.standing import State, state_of
 from rostra.common.durations import format_go_duration
 from rostra.common.model.catalog import Check

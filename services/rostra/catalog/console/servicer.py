@@ -9,7 +9,6 @@ from functools import partial
 from typing import Any, Final
 
 from rostra.catalog.console.change_lists import ChangeList, has_keys
-from rostra.catalog.console.external import Assignments, is_of_program
 from rostra.catalog.console.finder import Finder
 from rostra.catalog.console.history import ServiceHistory
 from rostra.catalog.console.impact import impact_of
@@ -34,6 +33,7 @@ from rostra.catalog.console.rows import NodeRow
 from rostra.catalog.console.scans import has_too_many_keys, instances, search
 from rostra.catalog.console.unrun import UnrunChecks
 from rostra.catalog.console.window import R, Selected, Selection, row_limit
+from rostra.catalog.core.assignments import Assignments, is_of_program
 from rostra.catalog.discovery import reads as queries
 from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts

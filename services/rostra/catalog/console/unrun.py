@@ -8,7 +8,7 @@ from typing import Final
 
 from prometheus_client import Gauge
 
-from rostra.catalog.console.external import Assignments
+from rostra.catalog.core.assignments import Assignments
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.visibility import sees_check
 from rostra.common.access.caller import Caller, unrestricted

@@ -10,4 +10,5 @@
 ``restore``           the parts of a backup; ``restore_trust`` has what a cluster that admits its nodes keeps
 ``results``           outcomes of the last request IDs, so that a repeated request is applied once; ``request_ids`` says who may find them
 ``snapshot``          the whole state as bytes, and back; ``frames`` has the records as length-prefixed messages
+``assignments``       the runner of each check of an external node
 """

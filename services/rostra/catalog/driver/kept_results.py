@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from rostra.catalog.console.external import Assignments
+from rostra.catalog.core.assignments import Assignments
 from rostra.catalog.store.store import Store, fold
 from rostra.common.access.caller import unrestricted
 from rostra.common.model.catalog import Check, HealthStatus, Registration
