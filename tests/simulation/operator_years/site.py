@@ -226,7 +226,7 @@ class Site:
         return reader, SimpleNamespace(
             write=lambda line: agent.machine.spawn(serve(line)),
             get_extra_info=lambda name: SimpleNamespace(getpeercert=lambda binary_form: certificate),
-            transport=SimpleNamespace(abort=lambda: None),
+            transport=SimpleNamespace(abort=lambda: None, is_closing=lambda: False, get_extra_info=lambda name: None),
         )
 
     # The shell

@@ -152,7 +152,7 @@ async def test_with_everything_blocked_no_request_reaches_a_method() -> None:
 
 async def test_only_the_listed_networks_write_and_everybody_reads() -> None:
     port = Port(WRITERS)
-    reads = ("Get", "List", "Watch", "Wait", "Find", "Query", "Explain", "Execute", "Resolve", "Save", "StreamLogs")
+    reads = ("Get", "List", "Count", "Watch", "Wait", "Find", "Query", "Explain", "Execute", "Resolve", "Save", "StreamLogs")
     for path in METHODS.keys() - NOT_PUBLIC:
         name = path.rpartition("/")[2]
         writes = not name.startswith(reads) or name == "ExplainAcl"  # which is a PUT
