@@ -311,9 +311,11 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             await asyncio.sleep(PROBE_S)
             if self._folder is not None:
                 sockets = {role: self._folder / f"{role}.sock" for role in self._elsewhere if not self._roster.is_reported(role)}
-                await asyncio.gather(*(self._probe(role, path) for role, path in sockets.items() if path.is_socket()))
+                await asyncio.gather(*(self._probe(role, path) for role, path in sockets.items()))
 
     async def _probe(self, role: str, path: Path) -> None:
+        if not await on_disk(path.is_socket):
+            return
         try:
             await answer_of(is_serving(self._channel_to(path), timeout_s=PROBE_S))
         except RostraError:
