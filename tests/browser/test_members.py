@@ -57,11 +57,15 @@ def test_a_removed_node_is_no_member_and_its_gossip_key_is_changed(tabs: Browser
         assert before.isdisjoint(gossip_keys())
 
 
+def gossip_keys(server):
+    return [list(pool["Keys"]) for pool in server.api.get("/v1/operator/keyring").json()]
+
+
 def test_a_replica_is_shown_below_the_nodes_and_its_removal_changes_no_key(tabs, tmp_path):
     with site_in(tmp_path) as site:
         server = site.first("server", "-ui")
         replica = start_replica(site, "dns", server, f"-invite={server.invite(Edge=True)}")
-        name, before = serves(replica, server), server.api.get("/v1/operator/keyring").json()
+        name, before = serves(replica, server), gossip_keys(server)
         with visiting(tabs, server.api.address) as visitor:
             page, dialog = visitor.page, visitor.page.get_by_role("dialog")
             visitor.open()
@@ -76,4 +80,4 @@ def test_a_replica_is_shown_below_the_nodes_and_its_removal_changes_no_key(tabs,
             visitor.click(f"Remove {name}")
             expect(dialog.get_by_role("status")).to_contain_text("no gossip key to change")
         exits_as_removed(replica)
-        assert server.api.get("/v1/operator/keyring").json() == before
+        assert gossip_keys(server) == before
