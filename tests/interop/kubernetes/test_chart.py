@@ -112,9 +112,11 @@ def test_helm_finds_no_fault_and_the_version_is_this_one() -> None:
 
 
 def test_the_same_values_give_the_same_objects() -> None:
-    """Argo CD renders without a cluster, and again at each look."""
+    """Argo CD renders without a cluster, and again at each look. That counts as an install, which the one lookup does not change."""
     unsteady = re.compile(r"\{\{[^}]*\b(lookup|rand[A-Z]\w+|uuidv4|now|gen[A-Z]\w+)\b")
-    assert [file.name for file in (CHART / "templates").iterdir() if unsteady.search(file.read_text())] == []
+    found = [each[0] for file in (CHART / "templates").iterdir() for each in unsteady.finditer(file.read_text())]
+    assert found == ["{{- $running := lookup"]
+    assert rendered() == rendered("--set", "servers.leaveOnScaleDown=true")
 
 
 @variants

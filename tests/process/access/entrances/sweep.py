@@ -19,8 +19,9 @@ LOGINS: Final = (
     "AclService/LoginAcl", "AclService/BeginOidcLogin", "AclService/FinishOidcLogin",
 )  # fmt: skip
 """Their credentials are wrong, so no token makes them succeed."""
-EMPTY: Final = ("GET /v1/console/rights", "GET /v1/agent/refused", "AgentService/ListRefusedEntries")
-"""Rights name no record, and these clusters have no refused entry. ``admission/test_services_in_files.py`` tests who sees one."""
+EMPTY: Final = ("GET /v1/console/rights", "GET /v1/agent/refused", "AgentService/ListRefusedEntries", "ConsoleService/CountUnrunChecks")
+"""Rights name no record, and these clusters have no refused entry and no runner. ``admission/test_services_in_files.py`` tests who sees
+an entry, and ``test_every_method_needs_a_right.py`` who sees a check that nobody runs."""
 ADMITTED: Final = (
     b"no running agent",
     b"this cluster has no invitations",
