@@ -168,9 +168,9 @@ def test_processes_start_while_gossip_is_down_and_follow_it_when_it_is_back(site
     server.launch()
     client = site.agent("c1", join(server), commands=("gossip", "local", "dns", "gateway"))
     client.start(SOON_S)
-    stored = {client.data / "dns.identity": "servers", client.data / "gateway.identity": "servers"}
-    stored[server.folders["consensus"] / "consensus.identity"] = "has_log"
-    eventually(lambda: all(json.loads(file.read_text())[key] for file, key in stored.items()), SOON_S, "the processes know their node")
+    stored = {client.data / "dns.identity": "rpc_host", client.data / "gateway.identity": "rpc_host"}
+    stored[server.folders["consensus"] / "consensus.identity"] = '"has_log":true'
+    eventually(lambda: all(text in file.read_text() for file, text in stored.items()), SOON_S, "the processes know their node")
     client.kill()
     server.kill()
 
@@ -224,7 +224,9 @@ def test_a_server_is_well_only_if_a_read_through_its_announced_port_succeeds(sit
     wait_for_verdict(cut, "network", "critical", "check -catalog")
     cut.running["consensus"].wait_for_line(f"waiting for catalog.*-catalog {cut.doors['catalog']}", SOON_S)
     wait_for_verdict(other, "network", "warning", "cut: A read through")
-    wait_for_verdict(other, "servers", "warning", "a read through its announced port fails")
+    # Only the leader's catalog knows the health of servers. If that is behind the broken port, the verdict of the other node is unknown.
+    leader = cut if other.api.get("/v1/status/leader").json().startswith(f"{cut.address}:") else other
+    wait_for_verdict(leader, "servers", "warning", "a read through its announced port fails")
     wait_for_verdict(behind_nat, "network", "critical", "check -advertise")
 
     with socket.create_connection((behind_nat.address, behind_nat.ports.server)):
