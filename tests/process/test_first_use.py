@@ -114,10 +114,10 @@ def test_an_admitted_client_loads_the_rest_at_first_use_and_survives_if_it_canno
     pid = client.processes[-1].pid
     assert client.api.get("/v1/kv/serves").is_success  # this connection stays open
     limits = resource.prlimit(pid, resource.RLIMIT_NOFILE, (1, resource.prlimit(pid, resource.RLIMIT_NOFILE)[1]))
-    for path in ("/v1/agent/metrics?format=prometheus", "/v1/acl/tokens"):
-        answer = client.api.get(path)
-        assert answer.is_server_error
-        assert "Too many open files" in answer.text
+    assert client.api.get("/v1/agent/metrics?format=prometheus").is_success  # it loads nothing
+    answer = client.api.get("/v1/acl/tokens")
+    assert answer.is_server_error
+    assert "Too many open files" in answer.text
     resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
 
     version = site.folder / "installed" / "rostra" / "version.py"

@@ -129,16 +129,17 @@ def test_a_watch_without_a_token_runs_its_handler_only_if_it_may_read_what_it_wa
         client.cli("reload")
         assert [each["Service"]["Service"] for each in handlers.got("service", 1)[0]] == ["web"]
         assert handlers.got("tagged", 1) == [{"web": ["a"]}]
-        eventually(lambda: have_run() == {"service", "tagged", "key", "keyprefix", "event"}, SOON_S, "the permitted watches run")
+        eventually(lambda: have_run() == WATCHES.keys() - {"absent"}, SOON_S, "each watch gets the part that it may read")
+        assert [each["Node"] for each in handlers.got("nodes", 1)[0]] == ["client"]
         client.api.put("/v1/agent/service/deregister/web").raise_for_status()
         eventually(lambda: handlers.got("service", 1)[-1] == [], SOON_S, "a list that is truly empty is handed over")
 
         weak = allow(server, "weak", 'key "serves" { policy = "read" }')["SecretID"]
-        handlers.write(nodes={"type": "nodes", "token": weak}, services=WATCHES["services"])
+        handlers.write(with_token={"type": "nodes", "token": weak}, by_default=WATCHES["services"])
         client.cli("reload")
-        assert handlers.got("nodes", 1) == [[]]
+        assert handlers.got("with_token", 1) == [[]]
         client.api.put("/v1/agent/token/default", {"Token": weak}).raise_for_status()
-        assert handlers.got("services", 1) == [{}]
+        assert handlers.got("by_default", 1) == [{}]
         eventually(lambda: "A watch" not in client.run("status").stdout, SOON_S, "the trouble has ended")
 
 

@@ -90,6 +90,11 @@ def interface(environment: dict[str, str], folder: Path, *arguments: str) -> dic
     return found["names"]
 
 
+def keeps_default(name: str, old: str | None, new: str | None) -> bool:
+    """One default was corrected: a ``lock_delay`` of 15 s gave a lock with a longer ``ttl`` two holders. It now follows such a ``ttl``."""
+    return old in (None, new) or (name, old, new) == ("lock_delay", "15.0", "None")
+
+
 def accepts(new: list[Any], old: list[Any]) -> bool:
     """Old parameters keep their name, place and default. New ones have a default."""
     (new_kind, news), (old_kind, olds) = new, old
@@ -98,7 +103,7 @@ def accepts(new: list[Any], old: list[Any]) -> bool:
     return (
         new_kind == old_kind
         and by_place[0][: len(by_place[1])] == by_place[1]
-        and all(name in defaults and default in (None, defaults[name]) for name, _, default in olds)
+        and all(name in defaults and keeps_default(name, default, defaults[name]) for name, _, default in olds)
         and all(default is not None for name, default in defaults.items() if name not in [each[0] for each in olds])
     )
 
