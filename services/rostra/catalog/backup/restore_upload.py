@@ -13,6 +13,7 @@ import os
 import secrets
 import tempfile
 import time
+import weakref
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import IO, Final, NamedTuple
@@ -261,13 +262,14 @@ class _Spool:
         self.size = 0
         with _needing_room():
             self._file: IO[bytes] = tempfile.TemporaryFile(prefix="rostra-restore-")  # noqa: SIM115 (closed on exit)
+        self._close = weakref.finalize(self, self._file.close)  # the caller may be cancelled while a thread opens the file
 
     async def __aenter__(self) -> _Spool:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         with suppress(OSError):  # what is left to write is of no use
-            await asyncio.shield(on_disk(self._file.close))
+            await asyncio.shield(on_disk(self._close))
 
     async def add(self, frames: bytes) -> None:
         await on_disk(self._write, frames)
