@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from functools import wraps
 from typing import Any, Final, TypeVar
 
+from rostra.common import disk_threads
 from rostra.common.rpc import time_slices
 
 Result = TypeVar("Result")
@@ -52,6 +53,17 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
     def time(self) -> float:
         return self._virtual.now
+
+    def run_in_executor(self, executor, work, *arguments):
+        """Does work on files at once, because the clock would run ahead of a thread."""
+        if executor is not disk_threads.THREADS:
+            return super().run_in_executor(executor, work, *arguments)
+        result = self.create_future()
+        try:
+            result.set_result(work(*arguments))
+        except Exception as error:
+            result.set_exception(error)
+        return result
 
 
 _stopped: list[asyncio.AbstractEventLoop] = []
