@@ -13,14 +13,16 @@ import asyncio
 import selectors
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from concurrent.futures import Executor
 from contextlib import contextmanager
 from functools import wraps
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, TypeVarTuple
 
 from rostra.common import disk_threads
 from rostra.common.rpc import time_slices
 
 Result = TypeVar("Result")
+Arguments = TypeVarTuple("Arguments")
 
 START_S: Final = 1000.0
 """The first time of a virtual loop. Not 0, which code may use for "never"."""
@@ -54,13 +56,13 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._virtual.now
 
-    def run_in_executor(self, executor, work, *arguments):
+    def run_in_executor(self, executor: Executor | None, func: Callable[[*Arguments], Result], *args: *Arguments) -> asyncio.Future[Result]:
         """Does work on files at once, because the clock would run ahead of a thread."""
         if executor is not disk_threads.THREADS:
-            return super().run_in_executor(executor, work, *arguments)
+            return super().run_in_executor(executor, func, *args)
         result = self.create_future()
         try:
-            result.set_result(work(*arguments))
+            result.set_result(func(*args))
         except Exception as error:
             result.set_exception(error)
         return result
