@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -33,7 +34,9 @@ mount --bind "$POD_BACKUPS" /var/lib/backups
 mkdir /var/lib/outer
 mount --rbind /tmp /var/lib/outer
 mount -t tmpfs -o mode=1777 tmpfs /tmp
-case "$POD_SOURCE" in /tmp/*) mkdir -p "$POD_SOURCE"; mount --rbind "/var/lib/outer/${POD_SOURCE#/tmp/}" "$POD_SOURCE";; esac
+for kept in "$POD_SOURCE" "$POD_PYTHON"; do
+  case "$kept" in /tmp/*) mkdir -p "$kept"; mount --rbind "/var/lib/outer/${kept#/tmp/}" "$kept";; esac
+done
 umount -l /var/lib/outer
 mount -o remount,bind,ro /var/lib
 mount -o remount,bind,ro /
@@ -41,7 +44,7 @@ cd /tmp
 if touch /etc/probe 2>/dev/null; then echo "the root is writable" >&2; exit 1; fi
 exec "$@"
 """
-"""The new /tmp would hide a copy of the repository, and the program in it, that somebody has there."""
+"""The new /tmp would hide a copy of the repository, or a virtual environment, that lies there."""
 FILES: Final = "/var/lib/files"
 """ConfigMaps and Secrets are below this folder: their own mount paths would have to be made on the machine."""
 BACKUPS: Final = "/var/lib/backups"
@@ -109,7 +112,7 @@ def start_pod(folder: Path, pod: Any, start: Callable[[Any], Started], network: 
         confined = [*as_user(user), "prlimit", f"--data={size}", "--", *rostra.command]
         command = [*network.prefix, "unshare", "--mount", "sh", "-c", PREPARE, "pod", *confined]
         paths = {"POD_HOSTS": str(hosts), "POD_VOLUME": str(volume), "POD_FILES": f"{own}{FILES}", "POD_SOURCE": str(ROOT)}
-        paths["POD_BACKUPS"] = str(backups)
+        paths |= {"POD_BACKUPS": str(backups), "POD_PYTHON": sys.prefix}
         environment = {**rostra.environment, **started.environment, **paths, "HOME": "/", "TMPDIR": "/tmp", "ROSTRA_BIND_ADDR": address}
         running.append(Running(Program(command, environment), own, started.arguments))
     return running
