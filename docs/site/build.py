@@ -37,7 +37,10 @@ ROOT = Path(__file__).resolve().parents[2]
 # Pages outside docs/. They keep their paths in the site.
 OTHER_PAGES = ("deploy/README.md", "examples/README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 # The search is for users. It leaves out internals, and the contents, which have the words of every page.
-NOT_SEARCHED = ("design/", "benchmarks/", "architecture.md", "reference/gossip-wire.md", "CHANGELOG.md", "CONTRIBUTING.md", "README.md")
+NOT_SEARCHED = (
+    "design/", "contributing/", "benchmarks/", "architecture.md", "reference/gossip-wire.md",
+    "CHANGELOG.md", "CONTRIBUTING.md", "README.md",
+)  # fmt: skip
 # These long lists mention nearly every subject, so they count half.
 FOUND_LAST = ("reference/metrics.md", "reference/grpc.md", "reference/differences.md", "reference/upgrade-notes.md")
 MERMAID_VERSION = "11.12.2"  # with 11.17, the theme does not colour the heads of arrows in dark mode

@@ -104,7 +104,8 @@ def test_the_search_takes_an_unfinished_word_and_another_form_of_a_word(reader: 
 def test_the_search_has_no_internals(reader: Page) -> None:
     places = [each["location"] for each in reader.request.get("search/search_index.json").json()["docs"]]
     assert "concepts.html" in places
-    assert [each for each in places if each.startswith(("design/", "benchmarks/", "architecture", "reference/gossip-wire"))] == []
+    internals = ("design/", "contributing/", "benchmarks/", "architecture", "reference/gossip-wire")
+    assert [each for each in places if each.startswith(internals)] == []
 
 
 def test_a_link_to_a_source_file_leads_to_the_repository(reader: Page) -> None:
