@@ -1,1 +1,1 @@
-"""All tests. CONTRIBUTING.md describes the folders."""
+"""All tests. docs/architecture.md#the-tree names the folders."""
