@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -83,6 +84,25 @@ def test_after_each_total_loss_the_command_asks_and_the_restored_cluster_continu
             assert node.api.get("/v1/kv/?keys").json() == [str(each) for each in range(life + 1)]
         finally:
             node.stop()
+
+
+def test_an_empty_cluster_in_a_bucket_is_critical_until_its_note_is_deleted(variables: dict[str, str], tmp_path: Path) -> None:
+    s3, lost = with_bucket(variables, "past"), "dc1-0badc0de-old-20260101T000000Z.snap.age"
+    s3.put_object(Bucket="past", Key=f"east/{lost}", Body=b"sealed")
+    node = six_processes(tmp_path, "-backup-to=s3://past/east")
+    node.program = replace(node.program, environment={**node.program.environment, **variables})
+
+    def verdict(subject: str) -> dict[str, str]:
+        return next(each for each in node.api.get("/v1/console/status").json()["verdicts"] if each["subject"] == subject)
+
+    try:
+        node.start()
+        eventually(lambda: verdict("backups")["state"] == "passing" and verdict("identity")["state"] == "critical", SOON_S)
+        assert lost in verdict("identity")["text"]
+        s3.delete_object(Bucket="past", Key="east/" + re.findall(r"The note is (\S+)\.", verdict("identity")["text"])[0])
+        eventually(lambda: verdict("identity")["state"] == "passing", SOON_S)
+    finally:
+        node.stop()
 
 
 def test_an_object_that_comes_back_changed_is_removed(variables: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:

@@ -21,6 +21,7 @@
 ``anti_entropy``   difference between this node and the catalog, and the commands that remove it
 ``credentials``    the tokens that an entry is written with
 ``refusals``       when a refused entry is sent again, and which instances must leave because their failure is refused
+``tokens``         names the services whose token no longer exists
 ``tags``           when the catalog's tags win over those of a registration
 ``node_refusal``   what the agent says while another machine has its name or ID
 ``watched_writer`` notices when a refused change may be permitted now

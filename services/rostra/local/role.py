@@ -28,6 +28,7 @@ from rostra.local.orders import Orders
 from rostra.local.servicer import Agent, AgentServicer
 from rostra.local.storage import LocalStore
 from rostra.local.tags.file import TagFile
+from rostra.local.tokens.gone import GoneTokens
 from rostra.local.ttl_states import TtlStates
 from rostra.local.watched_writer import WatchedWriter
 from rostra.views.callers import Callers
@@ -103,6 +104,7 @@ class LocalRole:
             from rostra.local.sources import feed  # only a node with a source pays for it
 
             self._feeds = [feed.Feed(source, self._driver) for source in settings.sources]
+        self._gone_tokens = GoneTokens(state, tokens, callers) if callers is not None else None
         self._orders = Orders(self._driver, servers, tokens)
         self._events = EventLog(state, gossip, self._orders.notice)
         self.event_servicer = EventServicer(self._events, callers)
@@ -139,6 +141,8 @@ class LocalRole:
             group.create_task(self._driver.run(), name="local: driver")
             group.create_task(self._events.run(), name="local: events")
             group.create_task(self._orders.run(), name="local: orders")
+            if self._gone_tokens is not None:
+                group.create_task(self._gone_tokens.run(), name="local: tokens that are gone")
             for feed in self._feeds:
                 group.create_task(feed.run(), name="local: source")
 

@@ -35,7 +35,12 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip:
     on_etcd, expected = are_on_etcd(in_gossip), found.expected_voters(in_gossip)
     healthy, needed = sum(row["healthy"] for row in voters), _needed(len(voters), on_etcd=on_etcd)
     can_lose = min(found.failure_tolerance, max(0, healthy - needed))
-    if len(voters) == 1:
+    state = "passing" if found.healthy and all(row["healthy"] for row in rows) and len(voters) >= expected else "warning"
+    if healthy < needed:  # "at most": a server notices that its disk is full only when it writes
+        state = "critical"
+        text = f"Too few servers are well: at most {healthy} of {len(voters)}, and {needed} {'is' if needed == 1 else 'are'} needed."
+        text += " Writes fail, or may fail at any moment."
+    elif len(voters) == 1:
         text = "There is one server. While it is down, nothing can be written."
     elif can_lose:
         text = f"{can_lose} of {_count(len(voters))} may fail."
@@ -44,7 +49,7 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip:
     if len(voters) < expected:
         text += f" The cluster expects {expected} servers, and has {len(voters)}."
     return {
-        "state": "passing" if found.healthy and all(row["healthy"] for row in rows) and len(voters) >= expected else "warning",
+        "state": state,
         "from_leader": True,
         "can_lose": can_lose,
         "needed": needed,

@@ -33,7 +33,7 @@ from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.runners import of_runners, of_unrun
 from rostra.gateway.console.situation import ANSWER_S, Situation, visible
 from rostra.gateway.console.split_servers import of_disks, of_older_agents
-from rostra.gateway.console.troubles import Sight, of_refusal, of_troubles
+from rostra.gateway.console.troubles import Sight, has_lost_cluster, of_refusal, of_troubles
 from rostra.gateway.console.verdicts import OwnToken, Verdict
 from rostra.gateway.http.request import Request
 from rostra.views.callers import EVERYBODY, UNREACHABLE, Callers
@@ -79,6 +79,8 @@ class Status(Subject):
             found["external"] = external
         for subject, verdict in self._of_troubles(request, processes, members.result(), hidden).items():
             found[subject] = verdicts.merged(found[subject], verdict) if subject in found else verdict
+        if has_lost_cluster(each for each in visible(members.result() or (), request) if each.name != settings.node_name):
+            found["identity"] = msgspec.structs.replace(found["identity"], state=verdicts.State.CRITICAL)
         if "agent" in hidden and (refusal := of_refusal(self._backends.processes())) is not None:
             found["identity"] = refusal
         if request.rights is UNCHECKED:

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
-from rostra.common.model.troubles import KINDS, Kind, Trouble, reports_troubles, troubles_in
+from rostra.common.model.troubles import KINDS, LOST_CLUSTER, Kind, Trouble, reports_troubles, troubles_in
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict
 
 WELL: Final = {
@@ -20,7 +20,7 @@ WELL: Final = {
     "progress": "No server reports that its disk or its catalog hangs.",
 }
 """By subject, the text if there is no trouble. Other subjects have a verdict only while there is one."""
-NO_MEMBER: Final = "no_member"
+REFUSALS: Final = ("new_cluster", "no_member")
 NEWER: Final = Kind("progress", False, "It reports a trouble that this version does not know.", "Run rostra status on that node.")
 _SUBJECTS: Final = tuple(dict.fromkeys(kind.subject for kind in KINDS.values()))
 _GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
@@ -56,9 +56,13 @@ def of_troubles(sight: Sight) -> dict[str, Verdict]:
 def of_refusal(processes: Sequence[NodeProcess]) -> Verdict | None:
     """The verdict ``identity`` for a caller without rights, if the servers refuse this node. No token can be checked at such a node, so
     everybody is told; but only the fixed words of the kind, without names and paths."""
-    if not any(each.kind == NO_MEMBER for process in processes for each in process.troubles):
-        return None
-    return Verdict(State.CRITICAL, KINDS[NO_MEMBER].text, KINDS[NO_MEMBER].advice)
+    own = {each.kind for process in processes for each in process.troubles}
+    return next((Verdict(State.CRITICAL, KINDS[kind].text, KINDS[kind].advice) for kind in REFUSALS if kind in own), None)
+
+
+def has_lost_cluster(members: Iterable[Member]) -> bool:
+    """Whether a living one of the ``members`` reports ``LOST_CLUSTER``. Then the answers of every node lack the data."""
+    return any(each.kind == LOST_CLUSTER for member in members if member.status is MemberStatus.ALIVE for each in troubles_in(member.tags))
 
 
 def _found(sight: Sight, subject: str, own: Sequence[Trouble], others: Sequence[tuple[Trouble, str]]) -> Verdict | None:

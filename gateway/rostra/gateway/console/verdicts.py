@@ -87,6 +87,8 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False) -> V
             advice += f" {CHECK_ETCD}" if cluster["on_etcd"] else ""
         return Verdict(state, f"This node reaches no server: {unreached.removeprefix(FOR_CLIENTS)}.", advice)
     if state is State.CRITICAL:
+        if cluster["from_leader"]:
+            return Verdict(state, text, "Mend what is named for each server; free space on a full disk. Run rostra status on each server.")
         if cluster["on_etcd"]:
             return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD)
         if sum(each["serf_status"] == MemberStatus.ALIVE.value for each in cluster["servers"]) >= cluster["needed"]:

@@ -54,6 +54,8 @@ class Renew(_Secret, frozen=True, tag="renew"):
     signature: bytes = b""
     quiet: bool = False
     """Only fetches: the server notes nothing, so the report confirms no epoch."""
+    member_of: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    """The last ``Answer.cluster``. With it, a refusal tells a new cluster from a removal."""
 
 
 Request: TypeAlias = ShowAuthority | Admit | Renew
@@ -80,6 +82,8 @@ class Answer(_Secret, frozen=True, omit_defaults=True):
     """With the authorities: the server still waits for the beginning of its cluster."""
     knows_edges: bool = False
     """With the authorities: the server reads ``Admit.is_edge``. An older one would admit a replica as a client."""
+    cluster: str = ""
+    """With an ``epoch``, in the answer to a report: the short ID of the cluster."""
 
 
 async def ask(address: str, context: ssl.SSLContext, name: str, request: Request | Callable[[bytes], Request]) -> Answer:

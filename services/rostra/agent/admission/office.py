@@ -107,7 +107,9 @@ class Office:
             stored = await on_disk(self._keys.heritage)
             if stored.epoch > report.epoch:
                 return replace(self._with_servers(Answer(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
-        known, secrets = await reports.take(request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet)
+        known, secrets = await reports.take(
+            request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet, member_of=request.member_of
+        )
         if secrets is not None and known.is_server:
             answer = self._with_servers(Answer(heritage=secrets))
         else:
@@ -115,7 +117,7 @@ class Office:
             answer = self._for_client(secrets or reports.secrets(), request, address, is_edge=known.is_edge)
         if secrets is None:
             return answer
-        return replace(answer, epoch=secrets.epoch, authorities=secrets.fingerprints)
+        return replace(answer, epoch=secrets.epoch, authorities=secrets.fingerprints, cluster=reports.cluster)
 
     def _for_client(self, secrets: Heritage, request: Admit | Renew, address: str, *, is_edge: bool) -> Answer:
         keys = self._keys

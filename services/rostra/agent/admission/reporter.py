@@ -29,9 +29,10 @@ from rostra.common.admission.folder import Papers
 from rostra.common.client_tls import client_context
 from rostra.common.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
-from rostra.common.model.admission import Heritage, epoch_of, issuer_of
+from rostra.common.model.admission import BEGUN_ANEW, Heritage, epoch_of, issuer_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
+from rostra.common.model.servers import CLUSTER_TAG
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.telemetry import troubles
 from rostra.errors import PermissionDenied, RostraError, Unavailable
@@ -46,6 +47,7 @@ Result = TypeVar("Result")
 MAX_SERVERS: Final = 7
 """In ``node.json``."""
 REFUSED: Final = "no_member"
+NEW_CLUSTER: Final = "new_cluster"
 UNKNOWN_FILE: Final = "the invitation or cluster.json is of another cluster, or outdated: this node stays in the cluster of its data folder"
 
 
@@ -82,8 +84,10 @@ class Reporter:
         self._keys = NodeKeys(settings, environment.date)
         self._names = CertificateNames.of(identity.datacenter, settings.dns.domain)
         self._times = ReportTimes(random.Random())
-        self._epoch = self._papers().epoch
+        papers = self._papers()
+        self._epoch = papers.epoch
         """The epoch of the secrets that all files have."""
+        self._member_of = papers.member_of
         self._must_join = False
         """The gossip keys have changed, so the other members may have given this node up."""
         self._has_checked = False
@@ -145,7 +149,12 @@ class Reporter:
         return not self._sees_others() or self._is_certificate_due()
 
     def _has_news(self) -> bool:
-        return any(epoch_of(each) > self._epoch for each in self._view.living)
+        return any(epoch_of(each) > self._epoch for each in self._view.living) or self._sees_new_cluster()
+
+    def _sees_new_cluster(self) -> bool:
+        """Whether the servers in sight are of another cluster than the one that has last answered."""
+        clusters = {tag for each in self._view.living if (tag := each.tags.get(CLUSTER_TAG))}
+        return bool(self._member_of and clusters) and self._member_of not in clusters
 
     def _sees_others(self) -> bool:
         return any(each.name != self._identity.name for each in self._view.living)
@@ -205,6 +214,7 @@ class Reporter:
         await self._judge_file()
         self._refused_since = None
         troubles.clear(REFUSED)
+        troubles.clear(NEW_CLUSTER)
         self._must_join &= self._times.may_be_cut_off or not self._sees_others()
         if self._must_join:
             with suppress(RostraError):  # the next report tries again
@@ -239,11 +249,19 @@ class Reporter:
         if isinstance(error, PermissionDenied):
             self._refused_since = self._refused_since or now
             if not self._identity.server or self._is_refused_for_long():
-                troubles.report(REFUSED, f"The folder is {self._keys.folder.path}.")
+                self._report_refusal(error)
         if not self._identity.server and self._is_certificate_due():
             RENEWALS.labels("failed").inc()
         if self._report_failures.note(error):
             await self._judge_file()
+
+    def _report_refusal(self, refusal: PermissionDenied) -> None:
+        if BEGUN_ANEW in str(refusal):
+            troubles.clear(REFUSED)
+            troubles.report(NEW_CLUSTER, "")
+        else:
+            troubles.clear(NEW_CLUSTER)
+            troubles.report(REFUSED, f"The folder is {self._keys.folder.path}.")
 
     async def _judge_file(self) -> None:
         """Warns once if the CA of the invitation or of ``cluster.json`` is still unknown."""
@@ -266,6 +284,7 @@ class Reporter:
         key = await on_disk(self._keys.public_key)
         quiet = self._is_apart or self._is_unconfirmed
         request = Renew(identity.name, key.decode(), papers.token, epoch=self._epoch, advertised=identity.address, quiet=quiet)
+        request = replace(request, member_of=papers.member_of)
         for_server = partial(signed, request, await on_disk(self._keys.folder.key.read_bytes))
         context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
         tried: set[str] = set()
@@ -315,8 +334,9 @@ class Reporter:
         if self._own.material.authorities != before.authorities:
             await asyncio.sleep(2 * LOOK_S)  # the other processes in this folder load the files too
         papers = await on_disk(self._papers)
-        if (new := replace(papers, epoch=answer.epoch, authorities=answer.authorities)) != papers:
+        if (new := replace(papers, epoch=answer.epoch, authorities=answer.authorities, member_of=answer.cluster)) != papers:
             await on_disk(self._keys.folder.write_papers, new)
+        self._member_of = answer.cluster
         if answer.epoch != self._epoch:
             log.info("took the secrets of the cluster", extra={"epoch": answer.epoch})
         self._epoch = answer.epoch

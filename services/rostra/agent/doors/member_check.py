@@ -28,7 +28,10 @@ from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
 LOOK_S: Final = 1.0
 ASK_S: Final = 5.0
-REMOVED: Final = "Permission denied: this node was removed from the cluster: no member has the key of its certificate"
+REMOVED: Final = (
+    "Permission denied: this node was removed from the cluster, or the servers have begun a new one: "
+    "no member has the key of its certificate"
+)
 UNKNOWN: Final = "it is not known at present whether this node is a member of the cluster"
 
 AskCatalog = Callable[[Callable[[aio.Channel], Awaitable[CheckMembersResponse]]], Awaitable[CheckMembersResponse]]

@@ -9,6 +9,7 @@
 ``memory``          refuses a backup that is too large for the memory
 ``schedule``        makes, verifies and deletes the scheduled backups of this server
 ``mark``            a digest of the members and secrets, which tells whether a backup has the present ones
+``lost_cluster``    whether this cluster has begun empty beside the backups of another; pure
 ``retention``       which of them stay; pure
 ``sealing``         whether a backup is sealed, and has the secrets of the cluster
 ``destinations``    a folder, or a bucket of S3

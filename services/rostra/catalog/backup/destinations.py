@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import io
 import os
 import tempfile
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO, Final
 
-from rostra.common.backup.places import Bucket, Folder
+from rostra.common.backup.places import Bucket, Folder, Stored
 from rostra.common.backup.schedule import bucket_and_prefix
 from rostra.common.durable import changing_folder, make_folder
 
@@ -28,6 +29,18 @@ class NoRoom(OSError):
     def __init__(self, message: str, missing_bytes: int) -> None:
         super().__init__(message)
         self.missing_bytes = missing_bytes
+
+
+class Unmounted(OSError):
+    """The file system that had the folder is no longer mounted."""
+
+
+def is_gone(error: Exception) -> bool:
+    """Whether the error of a listing proves that the place no longer has its files."""
+    if isinstance(error, FileNotFoundError | NotADirectoryError | Unmounted):
+        return True
+    response = getattr(error, "response", None)
+    return isinstance(response, dict) and response.get("Error", {}).get("Code") == "NoSuchBucket"
 
 
 def destination_at(text: str) -> FolderDestination | BucketDestination:
@@ -59,12 +72,26 @@ def rewind(draft: IO[bytes]) -> None:
 
 
 class FolderDestination(Folder):
-    """It is created if it is missing."""
+    """It is created if it is missing, but not in place of a file system that was mounted there."""
 
     kind = "folder"
+    look_s = 5.0
+    """How often the schedule checks that its newest backup is still there."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(path)
+        self._mount_point = ""
+        """That of the folder at the last listing."""
+
+    def files(self, prefix: str = "") -> list[Stored]:
+        self._require_mount()
+        found, path = super().files(prefix), self._path.resolve()
+        self._mount_point = str(next(each for each in (path, *path.parents) if os.path.ismount(each) or each == each.parent))
+        return found
 
     def draft(self, prefix: str) -> IO[bytes]:
         """An empty file on this machine, which only this user can read. It takes the place of an earlier draft."""
+        self._require_mount()
         make_folder(self._path)
         path = self._path / f".{prefix}draft"
         path.unlink(missing_ok=True)
@@ -83,11 +110,24 @@ class FolderDestination(Folder):
     def delete(self, name: str) -> None:
         (self._path / name).unlink(missing_ok=True)
 
+    def put(self, name: str, data: bytes) -> None:
+        """Stores a small file durably. Several servers may do so at once."""
+        with changing_folder(self._path), suppress(FileExistsError), open(self._path / name, "xb") as file:
+            append(file, data)
+            os.fsync(file.fileno())
+
+    def _require_mount(self) -> None:
+        """Otherwise backups would go to the disk beneath the mount point, and be lost with this machine."""
+        if self._mount_point and not os.path.ismount(self._mount_point):
+            raise Unmounted(f"{self._mount_point} is no longer mounted: mount it again, or restart this server to save without it")
+
 
 class BucketDestination(Bucket):
     """The draft is in ``TMPDIR``, without a name."""
 
     kind = "s3"
+    look_s = 30.0
+    """Each look is a request that costs money."""
 
     def draft(self, prefix: str) -> IO[bytes]:
         return tempfile.TemporaryFile(prefix=prefix)
@@ -113,6 +153,9 @@ class BucketDestination(Bucket):
 
     def delete(self, name: str) -> None:
         self._connect().delete_object(Bucket=self._bucket, Key=self._prefix + name)
+
+    def put(self, name: str, data: bytes) -> None:
+        self._connect().put_object(Bucket=self._bucket, Key=self._prefix + name, Body=data, ContentMD5=_md5(io.BytesIO(data)))
 
 
 def _is_elsewhere(draft: IO[bytes], data_dir: Path | None) -> bool:

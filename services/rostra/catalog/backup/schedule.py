@@ -3,12 +3,15 @@
 The names of the files are the only state. Each has the cluster, the server and the time. So a restart finds out when the next backup is
 due, and a server deletes only what it has written for this cluster. A name does not tell the key or the secrets in a file. So a server
 that seals, or whose cluster admits its nodes, saves once after its start, and then whenever these change.
+
+Between backups the server looks at the place: whether its newest file is still there, and whether a lost cluster waits for its restore.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -18,7 +21,8 @@ from urllib.parse import quote
 
 from rostra.catalog import metrics
 from rostra.catalog.backup.backup import Backup
-from rostra.catalog.backup.destinations import FolderDestination, NoRoom, append, check_room, destination_at, rewind
+from rostra.catalog.backup.destinations import FolderDestination, NoRoom, append, check_room, destination_at, is_gone, rewind
+from rostra.catalog.backup.lost_cluster import NOTE, NOTE_ENDING, Past, lost_backup
 from rostra.catalog.backup.mark import recovery_mark
 from rostra.catalog.backup.restore_upload import CHUNK_BYTES, MAX_FILE_BYTES
 from rostra.catalog.backup.retention import for_room, newest_first, regular, surplus
@@ -31,7 +35,9 @@ from rostra.common.backup.seal import Opener, Sealer
 from rostra.common.backup.sources import AHEAD_S
 from rostra.common.disk_threads import on_disk
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.troubles import LOST_CLUSTER
 from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.telemetry import troubles
 from rostra.errors import NoLeader, NotReady
 
 log = logging.getLogger("rostra.catalog")
@@ -46,6 +52,8 @@ PAUSE_FACTOR: Final = 10
 """After a backup, changes are collected for this many times its duration, and at least for ``LEAST_PAUSE_S``."""
 DISCARD_S: Final = 2.0
 """A disk that hangs must not hold up the end of the process for longer."""
+SILENT_S: Final = 30.0
+"""A place that takes longer for a look counts as failing."""
 PIECE_BYTES: Final = 1 << 20
 
 
@@ -89,8 +97,17 @@ class BackupSchedule:
         self._pause_ends_at = 0.0
         self._store = parts.driver.state.store
         """A restore replaces this object."""
-        self._is_restored = False
-        """Whether that has happened since the files were first listed. Then not even a plain file is known to be current."""
+        self._doubts_files = False
+        """Whether there was a restore, or a file was missed, since the first listing. Then not even a plain file is known to be current."""
+        self._newest: Stored | None = None
+        """The newest file of this server, until it is missed."""
+        self._is_listed = False
+        """Whether the last listing of the place has worked."""
+        self._first_s: float = math.inf
+        """The time of the first backup that was saved before any listing had worked."""
+        self._knows_place = False
+        """Whether the place was judged for this cluster. From then on, only its note tells of a lost cluster."""
+        self._look_at = 0.0
 
     async def run(self, is_ready: Callable[[], bool]) -> None:
         """Runs until cancelled. No failure ends it."""
@@ -104,12 +121,27 @@ class BackupSchedule:
                 else:
                     await asyncio.sleep(min(retry_s, self.report.interval_s))
                     retry_s = min(2 * retry_s, LAST_RETRY_S)
+            elif is_ready() and self._prefix == self._own_prefix() and asyncio.get_running_loop().time() >= self._look_at:
+                await self.look()
             await asyncio.sleep(LOOK_S)
 
     def is_due(self) -> bool:
         """Whether ``attempt`` has something to do. Also notes a change that the newest backup lacks."""
         self._note_change()
         return self.report.is_failing or self._prefix != self._own_prefix() or self._needs_backup()
+
+    async def look(self) -> None:
+        """Checks the place between two backups. If the newest one is gone, or may be gone, another is due."""
+        survey = asyncio.create_task(self._survey(), name="catalog: place of the backups")
+        try:
+            if not (await asyncio.wait([survey], timeout=SILENT_S))[0]:
+                log.error("scheduled backup failed, and is tried again", extra={"to": self._to, "error": "the place does not answer"})
+                self._show(self.report._replace(is_failing=True))
+            with suppress(Exception):  # the backup that is now due reports the error
+                await survey
+        finally:
+            survey.cancel()
+        self._note_change()
 
     async def attempt(self) -> bool:
         """Makes a backup unless the destination has a recent one with the present content, and then cleans up. Returns whether it has
@@ -118,14 +150,17 @@ class BackupSchedule:
         try:
             if self._prefix != (prefix := self._own_prefix()):
                 self._prefix, self._regular_s, self._saved = prefix, None, None
-                self._store, self._is_restored = self._parts.driver.state.store, False
+                self._store, self._doubts_files = self._parts.driver.state.store, False
+                self._newest, self._first_s, self._knows_place = None, math.inf, False
                 self._show(self.report._replace(last_s=None, mark=OUTDATED, sealed_to=""))
             stored: list[Stored] = []
             with suppress(Exception):  # saving needs no list, and cleaning up reports the error
-                stored = await self._cluster_files()
+                stored = await self._survey()
                 self._learn(files := self._own(stored))
             self._note_change()
             if self._needs_backup():
+                if not self._knows_place:
+                    self._first_s = min(self._first_s, int(self._clock()))
                 await self._save(stored if self._saved is None else files)
         except Exception as error:  # also those of botocore
             metrics.BACKUP_FAILURES.inc()
@@ -139,13 +174,69 @@ class BackupSchedule:
             self._show(self.report._replace(cannot_delete=not is_clean))
         return not self.report.is_failing
 
+    async def _survey(self) -> list[Stored]:
+        """Lists the place, and draws the conclusions. Returns the same as ``_cluster_files``."""
+        self._look_at = asyncio.get_running_loop().time() + self._destination.look_s
+        was_listed, self._is_listed = self._is_listed, False
+        try:
+            listed = await on_disk(self._destination.files, f"{self._parts.identity.datacenter}-")
+        except Exception as error:
+            if is_gone(error):
+                self._miss_newest(str(error))
+                self._show(self.report._replace(last_s=None))
+            elif was_listed:  # only once, because a server may lack the right to list
+                self._saved = None
+            raise
+        self._is_listed = True
+        stored = self._of_cluster(listed)
+        if self._newest is not None and self._newest not in (own := self._own(stored)):
+            self._miss_newest("the file is missing, or has another size")
+            self._show(self.report._replace(last_s=own[0].time_s if own else None))
+            if not stored:  # it is another place now, such as a file system that was mounted late
+                self._first_s, self._knows_place = math.inf, False
+        await self._judge_past(listed, stored)
+        return stored
+
+    def _miss_newest(self, reason: str) -> None:
+        if self._newest is not None:
+            log.error("the newest backup is gone: saving another", extra={"to": self._to, "file": self._newest.name, "reason": reason})
+            self._newest, self._saved, self._doubts_files = None, None, True
+
+    async def _judge_past(self, listed: list[Stored], stored: list[Stored]) -> None:
+        """Keeps the note and the trouble about a lost cluster. ``listed`` has the files of the datacenter, ``stored`` this cluster's."""
+        driver, note = self._parts.driver, self._cluster_prefix() + NOTE_ENDING
+        if self._prefix != self._own_prefix():
+            return  # the log was replaced during the listing
+        state = driver.state
+        in_secrets = secrets.ancestors if (secrets := state.store.access.heritage) else ()
+        past = Past((*state.ancestors, *(in_secrets if state.changes.restore else ())), in_secrets)
+        lost = lost_backup(listed, self._parts.identity.datacenter, driver.cluster_id, past, self._clock() + AHEAD_S)
+        has_note = any(each.name == note for each in listed)
+        is_new_here = not self._knows_place and not any(each.time_s < self._first_s for each in stored)
+        if lost is not None and (has_note or is_new_here):
+            troubles.report(LOST_CLUSTER, f"Its last backup is {lost.name}. The note is {note}. Both are in {self._to}.")
+            self._look_at = min(self._look_at, asyncio.get_running_loop().time() + FolderDestination.look_s)
+            if not has_note:
+                self._first_s = min(self._first_s, int(self._clock()))
+                try:
+                    await on_disk(self._destination.put, note, NOTE)
+                except Exception as error:
+                    log.debug("the note about a lost cluster cannot be written", extra={"to": self._to, "error": str(error)})
+                    return
+        else:
+            troubles.clear(LOST_CLUSTER)
+            if has_note and lost is None:
+                with suppress(Exception):  # a note that stays says nothing to a restored cluster
+                    await on_disk(self._destination.delete, note)
+        self._knows_place = True
+
     def _content(self) -> _Content:
         return _Content(recovery_mark(self._parts), sealing(self._parts, may_seal=True).recipient.lower())
 
     def _note_change(self) -> None:
         """A change that is undone still counts, because another server may have saved it."""
         if self._store is not (store := self._parts.driver.state.store):
-            self._store, self._is_restored, self._saved = store, True, None
+            self._store, self._doubts_files, self._saved = store, True, None
         if self._saved != self._content():
             self._saved = None
             self._show(self.report._replace(mark=OUTDATED))
@@ -173,7 +264,9 @@ class BackupSchedule:
         past = [each for each in files if each.time_s <= self._clock()]
         self._regular_s = regular(past, self.report.interval_s)[0].time_s if past else None
         self._show(self.report._replace(last_s=past[0].time_s if past else None))
-        if past and not self._is_restored and self._content() == _Content() and not files[0].name.endswith(SEALED_ENDING):
+        if self._newest is None and past and not self._doubts_files:
+            self._newest = files[0]
+        if past and not self._doubts_files and self._content() == _Content() and not files[0].name.endswith(SEALED_ENDING):
             self._note_saved(_Content())
 
     def _cluster_prefix(self) -> str:
@@ -184,7 +277,13 @@ class BackupSchedule:
 
     async def _cluster_files(self) -> list[Stored]:
         """The scheduled backups of all servers of this cluster, with the times in their names, the newest first."""
-        files = await on_disk(self._destination.files, self._cluster_prefix())
+        listed = await on_disk(self._destination.files, self._cluster_prefix())
+        self._is_listed = True
+        return self._of_cluster(listed)
+
+    def _of_cluster(self, listed: list[Stored]) -> list[Stored]:
+        prefix = self._cluster_prefix()
+        files = (each for each in listed if each.name.startswith(prefix))
         dated = (each._replace(time_s=named[1]) for each in files if (named := prefix_and_time(each.name)))
         return newest_first(dated, self._clock() + AHEAD_S)
 
@@ -235,6 +334,7 @@ class BackupSchedule:
         finally:
             await asyncio.wait([on_disk(destination.discard, draft)], timeout=DISCARD_S)
         log.info("backup saved and verified", extra={"to": self._to, "file": name, "index": backup.index, "bytes": size})
+        self._newest = Stored(name, size, time_s)
         self._pause_ends_at = time.monotonic() + max(LEAST_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - began_at))
         if not self._is_recent(self._regular_s):
             self._regular_s = now_s

@@ -36,6 +36,8 @@ class Papers(msgspec.Struct, frozen=True, kw_only=True):
     """The admission ports of the other servers, which may be on other hosts than their gossip."""
     shares_key: bool = False
     """The private key is that of ``-node-key-file``."""
+    member_of: str = ""
+    """The short ID of the cluster that has last answered a report; empty: unknown."""
 
     def knows(self, fingerprint: bytes) -> bool:
         """Whether this is an authority of the node's cluster."""

@@ -24,6 +24,8 @@ NODE_URI: Final = "rostra:node:"
 """With the node's name in lower case, an alternative name in its certificate. Servers before version 0.4 leave it out."""
 MAX_FORMER: Final = 6
 """So many former authorities are kept, with their bridges. All secrets must fit into one line of the admission port."""
+BEGUN_ANEW: Final = "the servers have begun a new cluster, and rostra snapshot restore brings the lost one back"
+"""The end of the refusal of a node that belongs to an earlier cluster with the same CA."""
 MAX_CLAIMS: Final = 256
 """In one call of ``CheckMembers``."""
 EDGE_REPORT_S: Final = 60.0

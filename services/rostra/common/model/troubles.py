@@ -18,6 +18,8 @@ MAX_TAG_CHARACTERS: Final = 160
 """All tags of a member share 512 bytes."""
 NO_SERVER: Final = "no_server"
 """Only in the tag: what the other nodes are told of ``stale_views`` (``rostra.agent.node.isolation``)."""
+LOST_CLUSTER: Final = "lost_cluster"
+"""One server reports it, but it is critical at every node of the datacenter."""
 _WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.")
 
 
@@ -103,6 +105,20 @@ KINDS: Final[Mapping[str, Kind]] = {
         "The servers refuse this node: it was removed, or its credential has ended.",
         "If it belongs here, stop the agent, remove the folder admission in its data folder, and start it with a new invitation.",
     ),
+    LOST_CLUSTER: Kind(
+        "identity",
+        True,
+        "This cluster has begun empty beside the backups of another one, which may be lost. It has neither its data nor its members.",
+        "Run rostra snapshot restore FILE with the last backup of the lost cluster, and -key-file if it is sealed. If the new cluster is "
+        "meant, delete the note that ends in began-empty.txt beside the backups. rostra status on a server names both files.",
+    ),
+    "new_cluster": Kind(
+        "identity",
+        True,
+        "The servers have begun a new cluster, which does not know this node. Nobody has removed it.",
+        "Keep this node's data folder as it is. At a server, run rostra snapshot restore FILE with the last backup of the lost cluster: "
+        "the node then returns by itself. If the new cluster is meant, admit the node again, as the guide to status says.",
+    ),
     "change_waits": Kind(
         "progress",
         False,
@@ -187,6 +203,13 @@ KINDS: Final[Mapping[str, Kind]] = {
         False,
         "A watch may not read what it watches, so its handler does not run.",
         "Give the watch a token that may read it, and run rostra reload.",
+    ),
+    "token_gone": Kind(
+        "access",
+        False,
+        "The token that registered some services of the node no longer exists. They are lost when the node next leaves, as at a reboot.",
+        "Register them again with a token that exists; for a file, change its token and run rostra reload. rostra status on that node "
+        "names them.",
     ),
     "source_silent": Kind(
         "sources",

@@ -85,7 +85,7 @@ async def test_only_own_files_of_this_cluster_are_deleted(server):
         await server.after(HOUR)
     server.parts = replace(server.parts, identity=replace(server.parts.identity, name="../other"))
     server.restart(keep=1)
-    assert len(set(await server.after(HOUR)) - others - {own}) == 3
+    assert len(set(await server.after(HOUR)) - others - {own, "dc1-another-began-empty.txt"}) == 3
     assert others | {own} <= set(await server.after(HOUR))
 
 

@@ -46,6 +46,14 @@ def test_servers(cluster, unreached, expected, said):
     assert said in verdict.text + verdict.advice
 
 
+def test_fewer_well_servers_than_a_write_needs_are_critical():
+    full = [server(name, healthy=False, reason="its disk is full") for name in ("s2", "s3")]
+    verdict = verdicts.of_servers(seen(by_autopilot(state(*full))), "")
+    assert verdict.state == "critical"
+    assert verdict.text.startswith("Too few servers are well: at most 1 of 3, and 2 are needed. Writes fail")
+    assert ("s3: its disk is full" in verdict.text, "free space" in verdict.advice) == (True, True)
+
+
 @pytest.mark.parametrize(
     ("in_gossip", "min_quorum", "expected"),
     [

@@ -22,7 +22,10 @@ export function keyPath(key, datacenter, parameters = {}) {
 }
 
 /** Whether no leader is known. @param {import("./app.js").Page} page */
-export const isLeaderless = (page) => loadCluster(page).answer?.state === "critical";
+export function isLeaderless(page) {
+  const { answer } = loadCluster(page);
+  return answer?.state === "critical" && !(answer.from_leader && answer.healthy_voters < answer.needed);
+}
 
 /**
  * Loads a key or names of keys for a page. The leader confirms the answer, so that it has the user's last write. Without a leader, any

@@ -74,6 +74,7 @@ const WORDS = {
   "cluster.not_well": ["a server is not well", "有服务器异常"],
   "cluster.may_lose": ["cluster well, may lose {count} {count|server|servers}", "集群正常，可容忍 {count} 台服务器故障"],
   "cluster.may_lose_none": ["cluster works, but no server may fail", "集群可用，但不能再有服务器故障"],
+  "cluster.too_few_well": ["too few servers are well", "正常的服务器太少"],
   "cluster.no_leader": ["no leader known: nothing can be written", "没有已知的 leader：无法写入"],
   "error.0": ["The agent does not answer.", "代理没有响应。"],
   "error.401": ["This needs a token. Enter one in Settings.", "需要令牌，请在“设置”中输入。"],
@@ -528,6 +529,10 @@ const WORDS = {
   "cluster.says_none": [
     "No leader is known here: reads may be old, and nothing can be written. A majority of the servers must run, and be reachable.",
     "此处没有已知的 leader：读取可能过时，且无法写入。需要多数服务器运行且可达。",
+  ],
+  "cluster.says_too_few": [
+    "Too few servers are well. Writes fail, or may fail at any moment.",
+    "正常的服务器太少。写入已失败，或随时可能失败。",
   ],
   "cluster.says_unknown": [
     "Unknown: the leader could not be asked how the servers are, and how many may fail.",

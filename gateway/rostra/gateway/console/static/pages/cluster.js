@@ -42,7 +42,7 @@ export default {
 /** @param {any} cluster */
 function verdict(cluster) {
   const { state, from_leader, can_lose, voters } = cluster;
-  if (state === "critical") return "cluster.says_none";
+  if (state === "critical") return from_leader ? "cluster.says_too_few" : "cluster.says_none";
   if (!from_leader) return hides(cluster, "operator") ? "cluster.no_details" : "cluster.says_unknown";
   if (voters === 1) return "cluster.says_single";
   return can_lose ? "cluster.says_spare" : "cluster.says_tight";

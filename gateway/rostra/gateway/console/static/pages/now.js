@@ -63,7 +63,8 @@ function heading(page) {
   const { data } = page;
   const own = verdicts(page);
   const { services, nodes, certificates, problem_count, gone_count, well_since_ms } = data;
-  if (!data.known_leader || data.cluster.state === "critical") return [mark("critical"), " ", t("now.old")];
+  if (!data.known_leader) return [mark("critical"), " ", t("now.old")];
+  if (data.cluster.state === "critical") return [mark("critical"), " ", t("cluster.says_too_few")];
   if (problem_count || gone_count || certificates?.count || own.length) {
     const parts = [
       services.critical && t("now.down", { count: services.critical }),

@@ -1,0 +1,59 @@
+"""Tells whether this cluster has begun empty beside the backups of a lost one (docs/design/backup.md#a-lost-cluster). Pure.
+
+Only names count, because a server cannot open sealed files. Before its first backup in a place that has those of another cluster, a
+cluster puts a *note* there. The note stays until a restore, or until the operator deletes it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from rostra.catalog.backup.retention import newest_first
+from rostra.common.backup.newest import SHORT_ID
+from rostra.common.backup.places import Stored
+from rostra.common.backup.schedule import prefix_and_time
+
+NOTE_ENDING: Final = "began-empty.txt"
+NOTE: Final = b"""\
+The cluster in the name of this file has begun empty, beside the backups of another cluster.
+rostra status is critical until you do one of these:
+
+- Bring the other cluster back: rostra snapshot restore FILE, with its last backup.
+- If the new cluster is meant, delete this file.
+"""
+
+
+class Past(NamedTuple):
+    """What a cluster knows of the clusters before it, by their IDs."""
+
+    restored: Sequence[str] = ()
+    """This log is known to have restored these, or one that continues them."""
+    in_secrets: Sequence[str] = ()
+    """The secrets name these. That proves no restore: a server that has lost only its log brings its secrets into the new one."""
+
+
+def lost_backup(files: Sequence[Stored], datacenter: str, cluster: str, past: Past, now_s: float) -> Stored | None:
+    """The last backup of another cluster of this datacenter among ``files``. None if there is none, or if ``cluster`` has been restored.
+
+    A cluster with a note is empty itself. It counts only if there is no other, both as the lost one and as a restored one.
+    """
+    of_cluster = re.compile(rf"{re.escape(datacenter)}-([0-9a-f]{{{SHORT_ID}}})-(.+)")
+    backups: dict[Stored, str] = {}
+    empty = set()
+    for file in files:
+        if (found := of_cluster.fullmatch(file.name)) is None or found[1] == cluster[:SHORT_ID]:
+            continue
+        if found[2] == NOTE_ENDING:
+            empty.add(found[1])
+        elif named := prefix_and_time(file.name):
+            backups[file._replace(time_s=named[1])] = found[1]
+    if not backups:
+        return None
+    if empty.issuperset(backups.values()):
+        empty.clear()
+    if any(each[:SHORT_ID] not in empty for each in past.restored):
+        return None
+    last = newest_first((file for file, owner in backups.items() if owner not in empty), now_s)[0]
+    return None if any(each.startswith(backups[last]) for each in past.in_secrets) else last

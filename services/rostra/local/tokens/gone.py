@@ -1,0 +1,82 @@
+"""Names the services of this node whose token no longer exists (docs/guides/operate/status.md#services-whose-token-is-gone).
+
+The catalog keeps such a service, and nothing is sent while it does not change. So no refusal shows the problem until the node has left, or
+the service has changed. By then the service is lost.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from rostra.common.access.caller import UNKNOWN_TOKEN
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.permissions import Permissions
+from rostra.common.telemetry import troubles
+from rostra.common.telemetry.dns_names import as_text
+from rostra.errors import PermissionDenied, RostraError, Unavailable
+from rostra.local.core import LocalState
+from rostra.local.credentials import CredentialRules, OwnTokens
+from rostra.views.callers import EVERYBODY, UNREACHABLE, Callers
+
+TROUBLE: Final = "token_gone"
+LOOK_S: Final = 10.0
+"""The process watches the tokens that exist, so a look asks a server only about the others."""
+MOST_NAMES: Final = 5
+
+
+class GoneTokens:
+    """Reports the trouble ``token_gone``. ``tokens`` are those of the agent."""
+
+    def __init__(self, state: LocalState, tokens: OwnTokens | None, callers: Callers) -> None:
+        self._state = state
+        self._credentials = CredentialRules(tokens)
+        self._callers = callers
+
+    async def run(self) -> None:
+        """Runs until it is cancelled."""
+        while True:
+            await asyncio.sleep(LOOK_S)
+            await self.look()
+
+    async def look(self) -> None:
+        """While no server tells about a token, the last result stays."""
+        with suppress(RostraError):
+            if lost := await self._at_risk() if self._callers.is_on else ():
+                more = f" and {len(lost) - MOST_NAMES:,} more" if len(lost) > MOST_NAMES else ""
+                troubles.report(TROUBLE, f"Their IDs: {', '.join(map(as_text, lost[:MOST_NAMES]))}{more}.")
+            else:
+                troubles.clear(TROUBLE)
+
+    async def _at_risk(self) -> Sequence[str]:
+        """The IDs of the services whose token is gone, and which no token of the agent may register in its place."""
+        state = self._state
+        known: dict[str, Permissions | None] = {}
+
+        async def permissions_of(secret: str) -> Permissions | None:
+            if secret not in known:
+                known[secret] = await self._permissions(secret)
+            return known[secret]
+
+        lost = []
+        for service in state.services().values():
+            first, *others = self._credentials.for_registration(state.token(service), is_defined=state.is_defined(service)).secrets
+            if first and await permissions_of(first) is None:
+                stand_ins = [await permissions_of(secret) for secret in others]
+                if not any(each is not None and each.allows(Resource.SERVICE, Level.WRITE, service.name) for each in stand_ins):
+                    lost.append(service.id)
+        return lost
+
+    async def _permissions(self, secret: str) -> Permissions | None:
+        """None if the token does not exist. Raises ``RostraError`` if no server tells."""
+        try:
+            rights = await self._callers.rights(secret)
+        except PermissionDenied as error:
+            if str(error) != UNKNOWN_TOKEN:
+                raise
+            return None
+        if rights is EVERYBODY:  # by down_policy
+            raise Unavailable(UNREACHABLE)
+        return rights.caller.permissions

@@ -1,0 +1,57 @@
+"""Servers that have lost their disks begin an empty cluster, and everybody is told."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.process.admission.machines import SOON_S, Machine, site_in
+from tests.process.admission.test_init import init, token_in
+from tests.support.waiting import eventually
+
+
+def verdict(machine: Machine, subject: str) -> str:
+    (found,) = (each for each in machine.api.get("/v1/console/status", within_s=15).json()["verdicts"] if each["subject"] == subject)
+    return f"{found['state']}: {found['text']} {found['advice']}"
+
+
+def says(machine: Machine, subject: str, words: str) -> str:
+    return eventually(lambda: words in (said := verdict(machine, subject)) and said, SOON_S, f"{machine.name} says {words}")
+
+
+@pytest.mark.parametrize("changes_key", [True, False])
+def test_servers_and_clients_name_the_restore_which_ends_it(tmp_path: Path, changes_key: bool) -> None:
+    with site_in(tmp_path) as site:
+        secrets, place = init(site, "secrets"), tmp_path / "place"
+        site.token = token_in(secrets)
+        server = site.machine("server").start(f"-init-from={secrets}/cluster.json", "-bootstrap-expect=1", f"-backup-to={place}").serves()
+        client = site.machine("client").start(f"-invite={server.invite()}").serves()
+        if changes_key:
+            server.cli("rotate", "gossip-key")
+        says(server, "backups", "passing")
+        server.destroy()
+
+        said = says(server.start().serves(), "identity", "critical")
+        assert "rostra snapshot restore" in said
+        at_client = says(client, "identity", "have begun a new cluster")
+        assert (at_client.startswith("critical"), "rostra snapshot restore" in at_client) == (True, True)
+        assert "folder admission" not in at_client + client.output
+
+        newcomer = site.machine("newcomer").start(f"-invite={server.invite()}").serves()
+        assert says(newcomer, "identity", "has begun empty").startswith("critical")
+
+        server.cli("snapshot", "restore", f"-key-file={secrets}/backup.key", str(place / re.findall(r"last backup is (\S+)\.", said)[0]))
+        for machine in (server, client.serves(), newcomer):
+            says(machine, "identity", "passing")
+        assert not list(place.glob("*.txt"))
+
+        if not changes_key:  # the same machines show that a token is missed
+            token = server.api.put("/v1/acl/token", {"ServiceIdentities": [{"ServiceName": "web"}]}).json()
+            client.api.act_for(token["SecretID"])
+            assert client.api.put("/v1/agent/service/register", {"Name": "web"}).is_success
+            client.api.act_for(site.token)
+            assert server.api.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}").is_success
+            assert says(client, "access", "Their IDs: web.").startswith("warning")
+            says(server, "access", "client: The token")

@@ -1,0 +1,190 @@
+"""What a server concludes from the place of its backups: a lost cluster, and files that are gone."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import threading
+
+import pytest
+from botocore.exceptions import ClientError
+
+from rostra.catalog.backup import schedule
+from rostra.catalog.backup.destinations import FolderDestination, is_gone
+from rostra.catalog.backup.lost_cluster import Past, lost_backup
+from rostra.common.backup.places import Stored
+from rostra.common.backup.schedule import OUTDATED
+from rostra.common.telemetry import troubles
+
+from .test_schedule import HOUR, Server, restored
+
+OLD, LOST, EMPTY, NEW = (letter * 8 for letter in "abcd")
+
+
+@pytest.fixture
+def server(near, tmp_path):
+    return Server(near, tmp_path)
+
+
+def backup(cluster, day, datacenter="dc1"):
+    return f"{datacenter}-{cluster}-s1-202601{day:02}T000000Z.snap.age"
+
+
+def note(cluster):
+    return f"dc1-{cluster}-began-empty.txt"
+
+
+def told():
+    return "".join(each.details for each in troubles.present() if each.kind == "lost_cluster")
+
+
+def restart(server, **more):
+    troubles.forget_all()
+    server.restart(**more)
+
+
+async def lose(server):
+    """Returns the last backup of the lost cluster."""
+    (lost,) = await server.after(0)
+    server.parts.driver.cluster_id = NEW
+    restart(server, keep=1)
+    return lost
+
+
+def refuse(*_):
+    raise PermissionError("refused")
+
+
+@pytest.mark.parametrize(
+    ("names", "past", "expected"),
+    [
+        ([backup(NEW, 3), "friday.snap", backup(LOST, 2) + ".kept"], Past(), None),
+        ([backup(LOST, 2, "dc2"), backup(LOST, 2, "dc1-east")], Past(), None),
+        ([backup(OLD, 1), backup(LOST, 2), backup(LOST, 3), backup(NEW, 4)], Past(), backup(LOST, 3)),
+        ([backup(OLD, 1), backup(LOST, 2)], Past([f"{LOST}-0000"]), None),
+        ([backup(OLD, 1), backup(LOST, 2)], Past([OLD]), None),
+        ([backup(OLD, 1), backup(LOST, 2)], Past(in_secrets=[f"{LOST}-0000"]), None),
+        ([backup(OLD, 1), backup(LOST, 2)], Past(in_secrets=[OLD]), backup(LOST, 2)),
+        ([backup(LOST, 2), backup(EMPTY, 3), note(EMPTY)], Past(), backup(LOST, 2)),
+        ([backup(LOST, 2), backup(EMPTY, 3), note(EMPTY)], Past([EMPTY]), backup(LOST, 2)),
+        ([backup(EMPTY, 3), note(EMPTY)], Past(), backup(EMPTY, 3)),
+        ([backup(EMPTY, 3), note(EMPTY)], Past([EMPTY]), None),
+    ],
+)
+def test_which_backup_waits_for_its_restore(names, past, expected):
+    found = lost_backup([Stored(name, 1, 0) for name in names], "dc1", f"{NEW}-0000", past, 2e9)
+    assert (found and found.name) == expected
+
+
+async def test_the_trouble_outlasts_backups_and_restarts_and_ends_with_the_restore(server, near):
+    lost = await lose(server)
+    for _ in range(4):
+        files = await server.after(24 * HOUR)
+        assert lost in told()
+        assert {lost, note(NEW)} < set(files)
+        restart(server, keep=1)
+    await restored(near, (server.folder / lost).read_bytes())
+    assert note(NEW) not in await server.after(1)
+    assert not told()
+
+
+async def test_deleting_the_note_says_for_good_that_the_new_cluster_is_meant(server):
+    await lose(server)
+    await server.after(1)
+    (server.folder / note(NEW)).unlink()
+    await server.schedule.look()
+    assert not told()
+    restart(server)
+    assert note(NEW) not in await server.after(HOUR)
+    assert not told()
+
+
+async def test_a_cluster_that_shares_its_place_already_stays_well(server):
+    await server.after(0)
+    (server.folder / backup(OLD, 1)).touch()
+    restart(server)
+    assert len(await server.after(1)) == 2
+    assert not told()
+
+
+@pytest.mark.parametrize("method", ["files", "put"])
+async def test_a_place_that_fails_at_first_hides_no_lost_cluster(server, monkeypatch, method):
+    lost = await lose(server)
+    with monkeypatch.context() as patch:
+        patch.setattr(FolderDestination, method, refuse)
+        assert len(await server.after(1)) == 2
+    await server.schedule.look()
+    assert lost in told()
+    assert (server.folder / note(NEW)).exists()
+
+
+async def test_a_place_that_is_mounted_late_shows_the_lost_cluster(server):
+    (own,) = await server.after(0)
+    await server.schedule.look()
+    (server.folder / own).rename(server.folder / backup(LOST, 1))
+    await server.schedule.look()
+    assert backup(LOST, 1) in told()
+
+
+@pytest.mark.parametrize("harm", [lambda file: shutil.rmtree(file.parent), os.unlink, lambda file: os.truncate(file, 10)])
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_a_newest_backup_that_is_gone_is_saved_again(server, harm, restarts):
+    await server.after(0)
+    _, newest = await server.after(HOUR)
+    if restarts:
+        restart(server)
+        await server.after(1)
+    await server.schedule.look()
+    assert not server.schedule.is_due()
+    harm(server.folder / newest)
+    await server.schedule.look()
+    assert server.schedule.report.mark == OUTDATED
+    assert (await server.after(1))[-1] > newest
+    assert (server.schedule.report.mark, server.schedule.report.last_s) == ("", server.now)
+
+
+async def test_nothing_is_saved_beneath_a_file_system_that_was_unmounted(server, monkeypatch, tmp_path):
+    mounted = {str(server.folder.resolve())}
+    monkeypatch.setattr(os.path, "ismount", lambda path: str(path) in mounted | {"/"})
+    await server.after(0)
+    server.folder.rename(tmp_path / "away")
+    server.folder.mkdir()
+    point = mounted.pop()
+    await server.schedule.look()
+    assert await server.after(1) == []
+    assert (server.schedule.report.is_failing, server.schedule.report.last_s) == (True, None)
+    (tmp_path / "away").replace(server.folder)
+    mounted.add(point)
+    await server.after(1)
+    assert (server.schedule.report.is_failing, server.schedule.report.last_s) == (False, server.now)
+
+
+async def test_a_server_without_the_right_to_list_saves_only_once_more(server, monkeypatch):
+    await server.after(0)
+    monkeypatch.setattr(FolderDestination, "files", refuse)
+    for _ in range(3):
+        await server.schedule.look()
+        assert len(await server.after(1)) == 2
+
+
+async def test_a_place_that_hangs_is_failing(server, monkeypatch):
+    await server.after(0)
+    answers = threading.Event()
+    shown, show = asyncio.Event(), server.schedule._show
+    monkeypatch.setattr(server.schedule, "_show", lambda report: (show(report), shown.set()))
+    monkeypatch.setattr(schedule, "SILENT_S", 0)
+    monkeypatch.setattr(FolderDestination, "files", lambda *_: answers.wait() and [])
+    look = asyncio.create_task(server.schedule.look())
+    try:
+        async with asyncio.timeout(30):
+            await shown.wait()
+        assert server.schedule.report.is_failing
+    finally:
+        answers.set()
+        await look
+
+
+def test_only_a_missing_bucket_proves_that_the_objects_are_gone():
+    codes = ("NoSuchBucket", "AccessDenied", "SlowDown")
+    assert [is_gone(ClientError({"Error": {"Code": code}}, "ListObjectsV2")) for code in codes] == [True, False, False]
