@@ -84,8 +84,10 @@ class FolderDestination(Folder):
         """That of the folder at the last listing."""
 
     def files(self, prefix: str = "") -> list[Stored]:
-        self._require_mount()
-        found, path = super().files(prefix), self._path.resolve()
+        try:
+            found, path = super().files(prefix), self._path.resolve()
+        finally:
+            self._require_mount()  # afterwards, because the listing wakes an automounter
         self._mount_point = str(next(each for each in (path, *path.parents) if os.path.ismount(each) or each == each.parent))
         return found
 
