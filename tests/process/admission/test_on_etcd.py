@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.config.values import ALL_ROLES
+from tests.process.admission.test_fencing import Store
 from tests.process.harness.etcd import Etcd, started
 from tests.support.waiting import eventually
 
@@ -130,12 +131,14 @@ def test_the_log_refuses_other_secrets_and_a_name_in_use_and_an_invited_server_j
 def test_a_backup_begins_the_cluster_again_when_etcd_has_lost_the_log(site: Site, etcd: Etcd) -> None:
     secrets, backup = init(site, "secrets"), site.folder / "saved.snap"
     file = f"-init-from={secrets}/cluster.json"
-    from_backup = (f"-init-from={backup}", f"-backup-key-file={secrets}/backup.key", "-hcl=etcd { first_index = 1000000 }")
+    from_backup = (f"-init-from={backup}", f"-backup-key-file={secrets}/backup.key")
     old, new = site.machine("s1").start(file), site.machine("s2")
     web = site.machine("web").start(f"-invite-file={secrets}/invite").serves()
     web.cli("kv", "put", "kept", "as it was")
     web.cli("rotate", "authority")
     old.serves().cli("snapshot", "save", str(backup))
+    store = Store()
+    store.is_written_by_many(web, site.token)
     old.destroy()
     assert "it has a cluster already" in new.start(*from_backup).refusal()
 
@@ -144,6 +147,7 @@ def test_a_backup_begins_the_cluster_again_when_etcd_has_lost_the_log(site: Site
     old.start(file).serves()
     assert web.serves().cli("kv", "get", "kept").strip() == "as it was"
     assert secrets_of(old) == secrets_of(web)
+    store.accepts_next_holders(web, site.token)
 
 
 @pytest.mark.interop("etcd", "etcdctl", "etcdutl")

@@ -11,6 +11,7 @@ from rostra.common.backup.sources import open_backup
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.model.keys import KeyValue
 from tests.process.admission.machines import SOON_S, Machine, site_in
+from tests.process.admission.test_fencing import Store
 from tests.process.admission.test_init import init, token_in
 from tests.support.waiting import eventually
 
@@ -128,11 +129,14 @@ def test_servers_that_start_anew_from_their_first_secrets_get_their_clients_back
         client = site.machine("client").start(f"-invite={server.invite()}").serves()
         offer(client, "web")
         server.cli("snapshot", "save", file)
+        store = Store()
+        store.is_written_by_many(client, site.token)
         server.destroy()
         done = server.start().serves().run("snapshot", "restore", f"-key-file={secrets}/backup.key", file)
         assert (done.returncode, "log was lost" in done.stderr) == (0, True), done.stderr
         eventually(lambda: server.dns.addresses("web.service.consul") == [client.host], SOON_S, "the client has returned")
         offer(client.serves(), "later")
+        store.accepts_next_holders(client, site.token)
 
 
 def test_a_cluster_by_hand_moves_in_while_another_server_than_the_first_leads(tmp_path: Path) -> None:

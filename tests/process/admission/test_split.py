@@ -10,6 +10,7 @@ import grpc
 import pytest
 
 from rostra.v1 import consensus_pb2, consensus_pb2_grpc, gossip_pb2, gossip_pb2_grpc
+from tests.process.admission.test_fencing import Store
 from tests.support.ports import free_port
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
@@ -85,6 +86,8 @@ def test_a_sole_server_outlives_rotations_lost_folders_and_the_loss_of_all_hosts
         eventually(lambda: records(front.serves()) == {"s1": "alive", "web": "alive"}, SOON_S)
 
         backup = eventually(lambda: max((server.catalog.data / "backups").rglob("*.age")), SOON_S).rename(tmp_path / "backup")
+        store = Store()
+        store.is_written_by_many(front, site.token)
         for host in server.hosts:
             host.destroy()
         server.start(f"-init-from={backup}", f"-backup-key-file={tmp_path}/secrets/backup.key")
@@ -92,6 +95,7 @@ def test_a_sole_server_outlives_rotations_lost_folders_and_the_loss_of_all_hosts
         assert front.serves().api.get("/v1/kv/kept?raw").json() == "value"
         assert [(each.data / "admin.env").exists() for each in server.hosts] == [False, False, True]
         assert [copy for each in server.hosts for copy in each.data.rglob("init-from.*")] == []
+        store.accepts_next_holders(front, site.token)
         client.serves()
 
 

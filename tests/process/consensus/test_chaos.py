@@ -88,7 +88,8 @@ def check_the_catalogs(servers: Servers, chaos: Chaos) -> None:
 
 
 def has_snapshot(server: Server) -> bool:
-    return int(server.api.get("/v1/agent/self").json()["Stats"]["raft"]["last_snapshot_index"]) > 0
+    """The empty one with which a log begins has term 1."""
+    return int(server.api.get("/v1/agent/self").json()["Stats"]["raft"]["last_snapshot_term"]) > 1
 
 
 def final_logs(servers: Servers) -> dict[str, Log]:

@@ -189,7 +189,7 @@ async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None,
     """``-init``, or a backup. A process with a key file may only have lost its folder since then, and returns to its server."""
     settings = loaded.settings
     if settings.admission.node_key:
-        heritage, datacenter = _secrets_to_begin_with(loaded)
+        heritage, datacenter, backup_index = _secrets_to_begin_with(loaded)
         invite = Invite((), heritage.fingerprints[0], "", True, 0, datacenter, heritage.domain)
         if answer := await Newcomer(settings, invite, environment).recognised(heritage.epoch):
             _keep_admission(settings, keys, invite, answer)
@@ -197,15 +197,15 @@ async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None,
         await _refuse_second_cluster(settings, environment)
     else:
         await _refuse_second_cluster(settings, environment)
-        heritage, datacenter = _secrets_to_begin_with(loaded)
-    await _begin_cluster(settings, keys, heritage, datacenter, open_log)
+        heritage, datacenter, backup_index = _secrets_to_begin_with(loaded)
+    await _begin_cluster(settings, keys, heritage, datacenter, open_log, backup_index)
 
 
-def _secrets_to_begin_with(loaded: Loaded) -> tuple[Heritage, str]:
-    """Also returns the datacenter."""
+def _secrets_to_begin_with(loaded: Loaded) -> tuple[Heritage, str, int]:
+    """Also returns the datacenter, and the index of the backup or 0."""
     settings = loaded.settings
     if not settings.admission.init_from:
-        return new_heritage(settings.dns.domain), settings.identity.datacenter
+        return new_heritage(settings.dns.domain), settings.identity.datacenter, 0
     from rostra.agent.admission.from_backup import secrets_in_backup
 
     try:
@@ -216,9 +216,11 @@ def _secrets_to_begin_with(loaded: Loaded) -> tuple[Heritage, str]:
         raise RostraError(f"{error} ({PIPE_IS_FOR_BACKUP})") from None
 
 
-async def _begin_cluster(settings: Settings, keys: NodeKeys, heritage: Heritage, datacenter: str, open_log: OpenLog | None) -> None:
+async def _begin_cluster(
+    settings: Settings, keys: NodeKeys, heritage: Heritage, datacenter: str, open_log: OpenLog | None, backup_index: int
+) -> None:
     if open_log is not None:
-        async with open_log(datacenter) as reader:
+        async with open_log(datacenter, backup_index=backup_index) as reader:
             await reader.begin_with(heritage)
     _inherit(keys, heritage, datacenter)
     if has_catalogs_folder(settings):
@@ -230,6 +232,7 @@ async def _begin_cluster(settings: Settings, keys: NodeKeys, heritage: Heritage,
         domain=heritage.domain,
         is_server=True,
         is_first=True,
+        backup_index=backup_index,
         fingerprint=fingerprint(heritage.authority.encode()),
         token=_new_secret(settings),
         shares_key=bool(settings.admission.node_key),

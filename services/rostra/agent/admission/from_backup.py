@@ -20,6 +20,7 @@ from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.backup.archive import HEAD_BYTES, ArchiveReader, Meta, description_in, without_spacing
 from rostra.common.durable import changing_folder, make_folder
 from rostra.common.model.admission import Heritage
+from rostra.common.model.first_index import index_of_clock
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
@@ -28,8 +29,8 @@ COPY: Final = "init-from.snap"
 PROGRESS_EVERY_S: Final = 5.0
 
 
-def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str]:
-    """Verifies the whole backup, and copies it if the catalog uses this folder. Returns its secrets and its datacenter."""
+def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str, int]:
+    """Verifies the whole backup, and copies it if the catalog uses this folder. Returns its secrets, its datacenter and its index."""
     from rostra.common.backup.sources import open_backup  # only this start pays for it
 
     admission = loaded.settings.admission
@@ -50,7 +51,9 @@ def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str]:
     finally:
         draft.unlink(missing_ok=True)
     log.info("the backup is verified", extra={"file": name, "saved": meta.time, "cluster": meta.cluster, "index": meta.index})
-    return heritage, meta.datacenter
+    if index_of_clock(time.time()) <= meta.index:
+        log.warning("the index of the backup is ahead of the clock: check the clock. The log begins a billion above the backup")
+    return heritage, meta.datacenter, meta.index
 
 
 def waiting_backup(settings: Settings) -> tuple[Path, str] | None:

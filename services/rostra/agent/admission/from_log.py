@@ -7,7 +7,7 @@ import logging
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Final, NamedTuple, Protocol, TypeVar
 
 from msgspec.structs import replace
 
@@ -148,5 +148,7 @@ class LogReader:
             await asyncio.sleep(TRY_AGAIN_S)
 
 
-OpenLog: TypeAlias = Callable[[str], AbstractAsyncContextManager[LogReader]]
-"""Connects to the log of the datacenter with this name."""
+class OpenLog(Protocol):
+    """Connects to the log of the datacenter with this name. If there is none yet, it will begin above ``backup_index``."""
+
+    def __call__(self, datacenter: str, *, backup_index: int = 0) -> AbstractAsyncContextManager[LogReader]: ...

@@ -4,6 +4,7 @@
 ``telemetry``    builds what sends the metrics
 ``node``         builds what connects the processes of a node
 ``pools``        settings of the gossip role
+``first_index``  the index at which this server would begin a log
 ``etcd``         the consensus role with its log on an etcd cluster, its password and certificates, and a former Raft log
 ``admission``    builds the admission port, and the catalog's settings for admission
 ``catalog``      builds the catalog role

@@ -166,6 +166,7 @@ def _build_consensus(assembly: Assembly) -> None:
 
 
 def _build_raft(assembly: Assembly) -> ConsensusRole:
+    from rostra.agent.compose.first_index import first_index_of
     from rostra.common.model.commands import check_proposal
     from rostra.consensus.core.timing import DEVELOPMENT_TIMING, scaled_timing
     from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
@@ -179,7 +180,7 @@ def _build_raft(assembly: Assembly) -> ConsensusRole:
             folder=assembly.path / "consensus" if assembly.path is not None else None,
             expect=settings.server.voters_expected,
             looks_first=bool(settings.join.start_join or settings.join.retry_join) and not settings.dev,
-            first_index=settings.server.raft_first_index,
+            first_index=first_index_of(settings),
             server_address=host_port(announced_host(settings, identity), settings.ports.server),
             snapshot_threshold=settings.server.raft_snapshot_threshold,
             snapshot_interval_s=settings.server.raft_snapshot_interval_s,

@@ -15,6 +15,7 @@ import grpc
 from grpc import aio
 
 from rostra.agent.assembly import Assembly
+from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.config.network import announced_host
 from rostra.agent.config.settings import Etcd, Settings
 from rostra.agent.tls.credentials import restrict_grpc
@@ -52,7 +53,7 @@ def build_on_etcd(assembly: Assembly) -> EtcdRole:
     role_settings = EtcdSettings(
         prefix=_prefix(etcd, identity.datacenter),
         server_address=host_port(announced_host(settings, identity), settings.ports.server),
-        first_index=etcd.first_index or 1,
+        first_index=first_index_of(settings),
         compact=etcd.compact,
         snapshot_threshold=settings.server.raft_snapshot_threshold,
         snapshot_interval_s=settings.server.raft_snapshot_interval_s,
@@ -68,7 +69,7 @@ def build_on_etcd(assembly: Assembly) -> EtcdRole:
 
 
 @asynccontextmanager
-async def open_log(settings: Settings, datacenter: str) -> AsyncIterator[LogReader]:
+async def open_log(settings: Settings, datacenter: str, *, backup_index: int = 0) -> AsyncIterator[LogReader]:
     """The log on etcd, for an admitted server that has no lease yet."""
     from rostra.agent.admission.from_log import LogReader  # it imports the catalog
 
@@ -76,7 +77,7 @@ async def open_log(settings: Settings, datacenter: str) -> AsyncIterator[LogRead
     etcd, rng = settings.etcd, random.Random()
     members = EtcdFiles(etcd, rng).members
     try:
-        yield LogReader(Visitor(members, _prefix(etcd, datacenter), first_index=etcd.first_index or 1, rng=rng))
+        yield LogReader(Visitor(members, _prefix(etcd, datacenter), first_index=first_index_of(settings, backup_index), rng=rng))
     finally:
         await members.close()
 

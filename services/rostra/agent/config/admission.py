@@ -97,6 +97,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     if invite is not None and not papers.knows(invite.fingerprint):
         extra["admission.unknown_authority"] = invite.fingerprint
     if papers.is_first:
+        extra["admission.backup_index"] = papers.backup_index
         return Admitted(
             extra | {"admission.first_tokens": FirstTokens(folder.admin_token())}, founds=int(not papers.servers), papers=papers
         )

@@ -466,6 +466,8 @@ class Admission(Group, frozen=True):
     """What ``-init-from`` names if that is no backup, until the node is admitted."""
     first_tokens: FirstTokens | None = None
     """None unless the node is admitted."""
+    backup_index: int = 0
+    """The index of the backup from which this server has begun the cluster."""
     unknown_authority: bytes = b""
     """The fingerprint in the invitation or ``cluster.json`` of an admitted node, if the node does not know that CA."""
     node_key: bytes = b""

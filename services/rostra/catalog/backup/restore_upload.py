@@ -38,6 +38,7 @@ from rostra.common.disk_threads import on_disk
 from rostra.common.model.access import AccessRecord, Policy, Token
 from rostra.common.model.admission import Heritage
 from rostra.common.model.catalog import RestorePart, RestoreTerms, Revived
+from rostra.common.model.first_index import LEAP
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.time_slices import TimeSlice, in_slices
@@ -110,6 +111,7 @@ async def restore(
         source = reader.meta.id[:80]
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})
         first, started, told = maker.first_part(state().applied_index), time.perf_counter(), 0.0
+        raises_lock_indexes = _follows_other_log(reader, own_cluster, state().applied_index)
         is_guarded = terms is not None and await _begin_guarded(propose, first, terms, state)
         number, done = int(is_guarded), 0
         parts = spool.parts()
@@ -120,12 +122,13 @@ async def restore(
             done += LENGTH.size + len(frames)
             before = state().store.access
             part = replace(first, number=number, frames=frames)
-            index = await (_finish(propose, part, ancestors) if done == spool.size and not is_guarded else _propose(propose, part))
+            is_last = done == spool.size and not is_guarded
+            index = await (_finish(propose, part, ancestors, raises_lock_indexes) if is_last else _propose(propose, part))
             number += 1
     if admitting is not None and is_guarded:
         await admitting.has_secrets()
         before = state().store.access
-        index = await _finish(propose, replace(first, number=number, frames=packed(b""), terms=terms), ancestors)
+        index = await _finish(propose, replace(first, number=number, frames=packed(b""), terms=terms), ancestors, raises_lock_indexes)
     took_s = time.perf_counter() - started
     STATE_MACHINE.observe("raft.restoreUserSnapshot", took_s)
     log.info("backup restored", extra={"snapshot": source, "index": index, "seconds": round(took_s, 3)})
@@ -166,8 +169,22 @@ async def _begin_guarded(
     return True
 
 
-async def _finish(propose: Callable[[RestorePart], Awaitable[int]], part: RestorePart, ancestors: tuple[str, ...]) -> int:
-    """Proposes the last part. An older server does not prevent the restore: later backups then do not name the ancestors."""
+def _follows_other_log(reader: SnapshotReader, own_cluster: str, index: int) -> bool:
+    """Whether the file is of another cluster, and this log, which is at ``index``, began above that one. A move from Consul loses no
+    holder, so its lock indexes go on."""
+    return not reader.is_from_consul and reader.meta.cluster != own_cluster and index >= LEAP
+
+
+async def _finish(
+    propose: Callable[[RestorePart], Awaitable[int]], part: RestorePart, ancestors: tuple[str, ...], raises_lock_indexes: bool
+) -> int:
+    """Proposes the last part. An older server does not prevent the restore: lock indexes then go on from the file, and later backups may
+    not name the ancestors."""
+    if raises_lock_indexes:
+        try:
+            return await _propose(propose, replace(part, last=True, ancestors=ancestors, raises_lock_indexes=True))
+        except Unsupported as error:
+            log.warning("lock indexes go on from those of the backup, and can repeat", extra={"reason": str(error)})
     if ancestors:
         with suppress(Unsupported):
             return await _propose(propose, replace(part, last=True, ancestors=ancestors))
@@ -243,6 +260,12 @@ async def _report(
             f"{advised_first_index(reader.meta.index)}"
         )
         log.warning("restored with new indexes", extra={"file_index": reader.meta.index, "index": index})
+    elif not reader.is_from_consul and reader.meta.index > max(index, LEAP):
+        warnings.append(
+            f"Indexes and fencing tokens fall, because the index of the file ({reader.meta.index}) is above that of this cluster. To "
+            f"prevent that, restore into a new cluster whose clock is right, or with raft_first_index = "
+            f"{advised_first_index(reader.meta.index)}"
+        )
     async for each in in_slices(findings):
         event = "record changed by a restore" if each.is_kept else "record skipped by a restore"
         fields = {"kind": each.kind, "record": each.name, "problem": each.problem}

@@ -12,6 +12,8 @@ This is part of the state machine, so the rule at the top of ``state`` holds her
 - A check that has the same status here keeps the time since when it has it. A check that does not exist here has the time of the backup.
 - Sessions and locks are those of the backup. A session whose check is critical or missing ends at once. A key that somebody holds now, and
   that the backup does not show as locked by the same session, gets the lock delay of that session. Lock indexes do not go back.
+- The cluster of the backup may have given out higher lock indexes since, also for keys that the backup lacks. With ``raises_lock_indexes``,
+  all later ones are at least the index of the restore.
 - The history of keys is that of the backup. It is complete only from the restore on.
 - A cluster that admits its nodes keeps who belongs to it (``restore_trust``).
 """
@@ -85,6 +87,7 @@ class Staging:
                 keys.clear()
                 self._add_frame(frame, kind, part, moment, present)
         self._add_keys(keys, part, moment.index, present)
+        self.store.keys.lowest_lock_index = moment.index if part.raises_lock_indexes else present.keys.lowest_lock_index
         self.store.commit()
         require(reader.is_empty, "half a frame at the end of a piece")
         self.next_number += 1

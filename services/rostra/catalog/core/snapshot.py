@@ -51,6 +51,7 @@ class Saver:
         self._ancestors = state.ancestors
         self._floor = state.topics.floor
         self._keys_restored_at = state.store.keys.restored_at
+        self._lowest_lock_index = state.store.keys.lowest_lock_index
         self._records = RecordCapture(state.store)
         self._secrets = state.store.access.secrets.get(ONLY)
         self._delays = state.store.keys.locks.delays()
@@ -88,6 +89,7 @@ class Saver:
                 forgotten_floor=self._floor,
                 keys_restored_at=self._keys_restored_at,
                 ancestors=self._ancestors,
+                lowest_lock_index=self._lowest_lock_index,
             )
         )
         yield from self._records.frames()
@@ -275,6 +277,7 @@ class Loader:
         self._floor = self._forgotten_topics.base = preamble.forgotten_floor
         self._forgotten_topics.is_inherited = self._floor > 0
         self._store.keys.restored_at = preamble.keys_restored_at
+        self._store.keys.lowest_lock_index = preamble.lowest_lock_index
 
     def _take_staging(self, head: command_pb2.StagedRestore) -> None:
         self._store.commit()

@@ -43,6 +43,8 @@ class KeyStore:
         self.deletions = Deletions()
         self.restored_at = 0
         """The log index of the restore that brought keys with the older indexes of Consul; 0: there was none."""
+        self.lowest_lock_index = 0
+        """A new holder of a lock gets at least this lock index, which is above those of the clusters that this one continues."""
         self._journal = journal
         self._records: SortedRecords[KeyValue] = SortedRecords()
         self._changed: dict[bytes, tuple[KeyValue | None, KeyValue | None]] = {}

@@ -38,6 +38,8 @@ class Papers(msgspec.Struct, frozen=True, kw_only=True):
     """The private key is that of ``-node-key-file``."""
     member_of: str = ""
     """The short ID of the cluster that has last answered a report; empty: unknown."""
+    backup_index: int = 0
+    """The index of the backup from which this server has begun the cluster."""
 
     def knows(self, fingerprint: bytes) -> bool:
         """Whether this is an authority of the node's cluster."""

@@ -33,6 +33,7 @@
 ``maintenance``    orders for maintenance, from the leader to an agent
 ``older_forms``    commands without the fields that the last release accepted and did not store
 ``consensus``      the replicated log as clients of ConsensusService see it
+``first_index``    where a new log begins, so that indexes never fall
 ``topics``         the parts of the catalog that clients can watch; ``packed_instances`` encodes a service for a first answer
 ``wan_addresses``  nodes and services as other datacenters see them
 ``history``        whether views are of the log that the servers have now, or of one from before it was put back

@@ -238,6 +238,7 @@ class RestorePart(Struct, frozen=True):
     has_key_batches: bool = False
     needs_level_5: bool = False
     needs_level_6: bool = False
+    raises_lock_indexes: bool = False
 
 
 class CoordinateUpdate(Struct, frozen=True):

@@ -100,6 +100,7 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.RestorePart.has_key_batches": 5,
     "rostra.v1.RestorePart.needs_level_5": 5,
     "rostra.v1.RestorePart.needs_level_6": 6,
+    "rostra.v1.RestorePart.raises_lock_indexes": 6,
     "rostra.v1.RestoreTerms.revived": 5,
     "rostra.v1.Registration.session": 2,
     "rostra.v1.Session.owns_node": 2,

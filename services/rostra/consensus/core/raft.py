@@ -424,18 +424,22 @@ class Core:
             self._emit(events.TransferStarted(target, self.term))
         return target
 
-    def bootstrap(self, configuration: Configuration, common_level: int = 0) -> None:
+    def bootstrap(self, configuration: Configuration, common_level: int = 0, *, after: SnapshotMeta | None = None) -> None:
         """Writes the first entry of a new cluster. Every server in the configuration must write the same entry (section 4.4).
-        ``common_level``: a command level that all of them understand."""
+        ``common_level``: a command level that all of them understand. ``after``: a stored snapshot of the empty state with this
+        configuration, which takes the place of the entry."""
         if self.log.last_index or self.cluster_id or self.term:
             raise Conflict("this store is not empty: it cannot start a new cluster")
         assert configuration.cluster_id
         assert configuration.voters
         self.cluster_id = configuration.cluster_id
         self.term, self._common_level = 1, common_level
-        entry = Entry(1, 1, int(EntryKind.CONFIGURATION), 0, configuration.encode())
-        self.log.append([entry])
-        self._use_configuration(1, configuration)
+        if after is None:
+            self.log.append([Entry(1, 1, int(EntryKind.CONFIGURATION), 0, configuration.encode())])
+            self._use_configuration(1, configuration)
+        else:
+            self.commit_index = after.index
+            self._continue_after(after, configuration)
         if configuration.voters == {self.id}:
             self._election_at = -math.inf  # an empty store has made no promise, so the election can start at once
 
@@ -945,13 +949,9 @@ class Core:
         if meta.index > self.commit_index:
             self.commit_index = meta.index
             if self.log.term(meta.index) != meta.term:
-                self.log.restore(meta.index, meta.term, meta.time_ns)
                 self.clock.set(meta.time_ns, now)
-                self.history.restore(meta.configuration_index, configuration)
-                self._pending_restore = self.snapshot = self._restored = meta
-                self._pending_snapshot = None
                 self._emit(events.SnapshotRestored(meta.index, meta.term))
-                self._emit(events.ConfigurationChanged(meta.configuration_index, configuration))
+                self._continue_after(meta, configuration)
         self._send_when_durable(
             messages.AppendResponse(
                 *self._header(message.sender),
@@ -962,6 +962,14 @@ class Core:
                 command_level=self.options.command_level,
             )
         )
+
+    def _continue_after(self, meta: SnapshotMeta, configuration: Configuration) -> None:
+        """Replaces the whole log by a snapshot."""
+        self.log.restore(meta.index, meta.term, meta.time_ns)
+        self.history.restore(meta.configuration_index, configuration)
+        self._pending_restore = self.snapshot = self._restored = meta
+        self._pending_snapshot = None
+        self._emit(events.ConfigurationChanged(meta.configuration_index, configuration))
 
     # -- the leader (sections 3.5, 3.6, 10.2.1) ----------------------------------------------------------------------
 

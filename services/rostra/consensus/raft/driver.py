@@ -37,6 +37,7 @@ from rostra.consensus.service.proposals import Outcome
 from rostra.consensus.service.stalls import LOG_WRITE
 from rostra.consensus.service.view import Leadership, View
 from rostra.consensus.service.watch import Watched
+from rostra.consensus.storage.later_start import empty_snapshot
 from rostra.consensus.storage.snapshots import SnapshotStore
 from rostra.consensus.storage.storage import StorageFull, Store
 from rostra.consensus.storage.storage_thread import StorageThread
@@ -65,6 +66,7 @@ class Consensus:
         wall_ns: Callable[[], int] = time.time_ns,
     ) -> None:
         self._store = store
+        self._snapshots = snapshots
         self._transport = transport or NoTransport()
         self._limits = limits or Limits()
         self._clock = clock
@@ -472,9 +474,15 @@ class Consensus:
             members = (Member(self.core.id, Suffrage.VOTER, node_name, address),)
         return self.bootstrap_as(Configuration(str(uuid.uuid4()), tuple(sorted(members, key=lambda member: member.id))))
 
-    def bootstrap_as(self, configuration: Configuration, common_level: int = 0) -> str:
-        """Writes an agreed first configuration, as ``Core.bootstrap``. It must be the same on every server that it names."""
-        self.core.bootstrap(configuration, common_level)
+    def prepare_bootstrap(self, configuration: Configuration, first_index: int) -> None:
+        """Stores the snapshot after which the log will begin. Call it in a thread. Raises ``OSError``."""
+        if first_index > 1:
+            self._snapshots.create(empty_snapshot(configuration, first_index)).finish()
+
+    def bootstrap_as(self, configuration: Configuration, common_level: int = 0, *, first_index: int = 1) -> str:
+        """Writes an agreed first configuration, as ``Core.bootstrap``. It must be the same on every server that it names, and so must
+        ``first_index``. One above 1 needs ``prepare_bootstrap`` first."""
+        self.core.bootstrap(configuration, common_level, after=empty_snapshot(configuration, first_index) if first_index > 1 else None)
         self.wake()
         return configuration.cluster_id
 

@@ -32,7 +32,6 @@ from rostra.consensus.service.servicer import ConsensusServicer
 from rostra.consensus.service.succession import Succession
 from rostra.consensus.storage.check import SNAPSHOTS, StoreCheck, refusal
 from rostra.consensus.storage.disk_store import DiskStore
-from rostra.consensus.storage.later_start import begin_at
 from rostra.consensus.storage.recovery import FILE, recover_from_file
 from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots, SnapshotStore
 from rostra.consensus.storage.storage import MemoryStore, StorageDamaged, Store
@@ -50,7 +49,7 @@ class ConsensusSettings(Struct, frozen=True):
     - ``expect``: the number of servers with which an empty store starts a cluster. 1: at once, with this server alone. 0: never; the server
       waits until a cluster adds it.
     - ``looks_first``: with ``expect`` 1, the server first looks for a cluster among the servers that gossip finds.
-    - ``first_index``: where the log of a cluster begins that this server starts alone.
+    - ``first_index``: where the log of a cluster begins that this server starts alone, or proposes.
     - ``primary_grace_s``: a leader without a state machine hands over leadership after this time.
     - ``check_command``: raises ``BadRequest`` for bytes from outside the process that the state machine could not apply. Once such bytes
       are committed, nothing can remove them from the log.
@@ -83,8 +82,6 @@ class ConsensusRole:
         if self._check is not None:
             self._check.before_start()
         store, snapshots = _open(settings.folder, identity.id)
-        if settings.first_index > 1 and settings.expect == 1:
-            begin_at(settings.first_index, store, snapshots, node_id=identity.id, node_name=identity.name, address=settings.server_address)
         book = AddressBook(lambda: self.consensus.core.configuration)
         self._peers = Peers(identity, book, lambda: self.consensus.core.id, connector, rng)
         self.consensus = Consensus(
@@ -112,6 +109,7 @@ class ConsensusRole:
             promises=promises,
             peers=self._peers,
             expect=settings.expect,
+            first_index=settings.first_index,
             own_address=settings.server_address,
             servers=self._servers,
             rng=rng,
@@ -130,8 +128,7 @@ class ConsensusRole:
     async def start(self) -> None:
         """Starts a new cluster if the store is empty and this server is to start one alone."""
         if self._settings.expect == 1 and not self._settings.looks_first and not self.consensus.core.cluster_id:
-            cluster_id = self.consensus.bootstrap(node_name=self._identity.name, address=self._settings.server_address)
-            log.info("cluster bootstrapped", extra={"cluster": cluster_id})
+            await self._bootstrapper.begin_alone()
 
     async def run(self) -> None:
         hide = expose_stats(self.name, self.stats)

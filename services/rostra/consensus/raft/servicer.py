@@ -108,10 +108,11 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
     async def PromiseBootstrap(self, request: raft_pb2.PromiseBootstrapRequest, context: Any) -> raft_pb2.PromiseBootstrapResponse:
         self._check_datacenter(request.hello)
         configuration = configuration_from_proto(request.configuration) if request.HasField("configuration") else None
-        earlier, reason = await on_disk(self._bootstrap.promise, configuration, request.expect)
+        earlier, reason = await on_disk(self._bootstrap.promise, configuration, request.expect, request.first_index or 1)
         return raft_pb2.PromiseBootstrapResponse(
             promised=configuration is not None and not reason,
             earlier=configuration_to_proto(earlier) if earlier is not None else None,
+            earlier_first_index=self._bootstrap.first_index if earlier is not None else 0,
             reason=reason,
             store=peer_to_proto(self._consensus.core.id),
         )

@@ -8,5 +8,5 @@
 ``check``           checks the log store before it is used
 ``snapshots``       snapshots as files; ``snapshot_files`` is the access to them from the event loop
 ``recovery``        manual recovery with ``peers.json``
-``later_start``     a log that takes the place of one on etcd
+``later_start``     a log that does not begin at index 1
 """

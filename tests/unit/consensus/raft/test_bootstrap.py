@@ -26,8 +26,9 @@ from rostra.consensus.core.timing import scaled_timing
 from rostra.consensus.raft.bootstrap import Promises
 from rostra.consensus.raft.driver import Consensus
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
+from rostra.consensus.storage.check import SNAPSHOTS
 from rostra.consensus.storage.disk_store import DiskStore
-from rostra.consensus.storage.snapshots import MemorySnapshots
+from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import Conflict
 from rostra.v1 import common_pb2, consensus_pb2_grpc, raft_pb2, raft_pb2_grpc
@@ -127,10 +128,14 @@ def shown(number: int, address: str, expect: int) -> GossipMember:
 
 
 @contextlib.asynccontextmanager
-async def serving(folder: Path, number: int, members: list[GossipMember], address: str, expect: int) -> AsyncIterator[Shown]:
+async def serving(
+    folder: Path, number: int, members: list[GossipMember], address: str, expect: int, first_index: int = 1
+) -> AsyncIterator[Shown]:
     """A consensus role on a door of its own."""
     identity = Identity(f"n{number}", f"n{number}", "dc1", "127.0.0.1", "127.0.0.1", server=True)
-    settings = ConsensusSettings(TIMING, folder / f"n{number}", expect=expect, server_address=address, primary_grace_s=600.0)
+    settings = ConsensusSettings(
+        TIMING, folder / f"n{number}", expect=expect, first_index=first_index, server_address=address, primary_grace_s=600.0
+    )
     role = ConsensusRole(identity, settings, Gossip(members), PlainConnector(), random.Random(number))
     handlers = Handlers()
     handlers.add(raft_pb2_grpc.add_RaftServiceServicer_to_server, role.raft_servicer)
@@ -195,20 +200,42 @@ def test_a_promise_that_cannot_be_stored_is_not_given(tmp_path: Path) -> None:
     assert promises.promised is None
 
 
+async def test_all_servers_begin_at_the_index_of_the_proposer(tmp_path: Path) -> None:
+    addresses = free_addresses(2)
+    members = [shown(number, address, 2) for number, address in enumerate(addresses, 1)]
+    async with (
+        serving(tmp_path, 1, members, addresses[0], 2, 5000) as first,
+        serving(tmp_path, 2, members, addresses[1], 2, 9000) as second,
+    ):
+        await until_one_cluster(first, second)
+        assert {each.role.consensus.core.log.first_index for each in (first, second)} == {5000}
+
+
+def test_the_first_index_is_a_durable_part_of_the_promise(tmp_path: Path) -> None:
+    """An older server that continues the proposal would ask without it, and begin at 1."""
+    assert Promises(empty(), tmp_path, 3).promise(FIRST, 3, 5000) == (None, "")
+    again = Promises(empty(), tmp_path, 3)
+    assert again.promise(FIRST, 3) == (FIRST, "another configuration has been promised")
+    assert again.promise(FIRST, 3, 5000) == (None, "")
+
+
 async def test_a_proposer_that_dies_half_way_is_continued_with_what_was_promised(tmp_path: Path) -> None:
     addresses = free_addresses(3)
     members = [shown(number, address, 3) for number, address in enumerate(addresses, 1)]
     folders = [tmp_path / f"n{number}" for number in (1, 2, 3)]
     stores = [PeerId(folder.name, store_of(folder)) for folder in folders]
     promised = Configuration("promised", tuple(Member(store, Suffrage.VOTER, store.node_id) for store in stores))
-    consensus = Consensus(node_id="n3", store=MemoryStore(stores[2].store_id), snapshots=MemorySnapshots(), timing=TIMING)
-    assert Promises(consensus, folders[2], 3).promise(promised, 3) == (None, "")
+    consensus = Consensus(
+        node_id="n3", store=MemoryStore(stores[2].store_id), snapshots=FileSnapshots(folders[2] / SNAPSHOTS), timing=TIMING
+    )
+    assert Promises(consensus, folders[2], 3).promise(promised, 3, 5000) == (None, "")
     async with (
         serving(tmp_path, 1, members, addresses[0], 3) as first,
         serving(tmp_path, 2, members, addresses[1], 3) as second,
         serving(tmp_path, 3, members, addresses[2], 3) as third,
     ):
         assert await until_one_cluster(first, second, third) == "promised"
+        assert {each.role.consensus.core.log.first_index for each in (first, second, third)} == {5000}
 
 
 @pytest.mark.parametrize(

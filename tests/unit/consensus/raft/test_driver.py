@@ -12,13 +12,13 @@ from unittest.mock import Mock
 import pytest
 
 from rostra.common.model.consensus import Committed
-from rostra.consensus.core.model import EntryKind, ReadMode, Write
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.model import EntryKind, Member, ReadMode, Suffrage, Write
 from rostra.consensus.core.ready import Options
 from rostra.consensus.core.timing import DEVELOPMENT_TIMING
 from rostra.consensus.raft.driver import Consensus, Limits
 from rostra.consensus.service.attachment import Attachment, Entries, Restore, SnapshotWanted
 from rostra.consensus.storage.disk_store import DiskStore
-from rostra.consensus.storage.later_start import begin_at
 from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots, SnapshotStore
 from rostra.consensus.storage.storage import MemoryStore, StorageFailed, StorageFull, Store
 from rostra.errors import BadRequest, Busy, Conflict, NotLeader, NotReady
@@ -90,11 +90,11 @@ async def test_a_sole_voter_elects_itself_and_answers_each_proposal_with_its_pla
 
 
 async def test_a_log_can_begin_later_after_an_empty_snapshot(open_stores: Open) -> None:
-    for _ in range(2):  # the second time there is a log
-        store, snapshots = open_stores()
-        begin_at(1000, store, snapshots, node_id="n1", node_name="one", address="127.0.0.1:8300")
-        store.close()
-    async with leading(open_stores) as consensus:
+    async with running(*open_stores()) as consensus:
+        configuration = Configuration("later", (Member(consensus.core.id, Suffrage.VOTER, "one"),))
+        consensus.prepare_bootstrap(configuration, 1000)
+        consensus.bootstrap_as(configuration, first_index=1000)
+        await until_leader(consensus)
         assert consensus.leadership.leader_name == "one"
         assert await consensus.propose([b"a"]) == [Committed(1001, 2)]  # after the no-op of the new leader
         attachment = consensus.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)

@@ -51,8 +51,9 @@ ADMISSION = (
 ENGINE = (
     Key(WORKS, "consensus_engine", STRING, "raft", "Where the servers keep their log: in their own data folders (raft), or on an etcd "
         "cluster (etcd).", flags=("consensus-engine",), field="etcd.engine", choices=("raft", "etcd")),
-    Key(WORKS, "raft_first_index", Kind.INT, 1, "Where the log of a new cluster begins: above the index of the Consul cluster or "
-        "the log on etcd whose place it takes. Only for the first server.", field="server.raft_first_index", minimum=1),
+    Key(WORKS, "raft_first_index", Kind.INT, 0, "Lowest index at which the log of a new cluster begins; the clock usually gives a higher "
+        "one. Only for a server that starts alone. 1, on all servers: it begins at 1, and fencing tokens can fall in a recovery.",
+        field="server.raft_first_index", minimum=0),
     Key(WORKS, "etcd.endpoints", Kind.HOSTS, (), "Address or URL of a member of the etcd cluster, port 2379 if none is given; repeatable.",
         flags=("etcd-endpoint",), field="etcd.endpoints"),
     Key(WORKS, "etcd.prefix", STRING, "", "Keys in etcd begin with this. Default: /rostra/DATACENTER/.", flags=("etcd-prefix",),
@@ -65,8 +66,8 @@ ENGINE = (
     Key(WORKS, "etcd.password_file", STRING, "", "File with the password of that user.", field="etcd.password_file"),
     Key(WORKS, "etcd.compact", Kind.BOOL, False, "rostra may compact the etcd cluster, which takes its history from all users.",
         field="etcd.compact"),
-    Key(WORKS, "etcd.first_index", Kind.INT, 0, "Index at which a new log on etcd begins, if a catalog moves there from another log. Until "
-        "it is set, a server with a Raft log begins none.", field="etcd.first_index", minimum=0),
+    Key(WORKS, "etcd.first_index", Kind.INT, 0, "As raft_first_index, for a new log on etcd. Until it is set, a server with a Raft log "
+        "begins none.", field="etcd.first_index", minimum=0),
 )  # fmt: skip
 
 SOURCES = (

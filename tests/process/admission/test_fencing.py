@@ -1,0 +1,129 @@
+"""A store that checks fencing tokens accepts the next holder of a lock after all servers were lost, whichever way they return."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import pytest
+
+from rostra.client.sync import Client
+from tests.process.admission.machines import SOON_S, Machine, site_in
+from tests.process.admission.test_init import init, token_in
+from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.support.sizes import sized
+from tests.support.waiting import eventually
+
+LOST_S = sized(0, full=600)
+"""The holders write at least so long after the last backup."""
+
+
+class Store:
+    """Refuses a token that is not above all earlier ones of its kind."""
+
+    def __init__(self) -> None:
+        self.highest: dict[str, int] = {}
+
+    def write(self, kind: str, token: int) -> None:
+        assert self.highest.get(kind, 0) < token < 2**53, f"{kind}: refused"
+        self.highest[kind] = token
+
+    def is_written_by_holder(self, agent: Machine, key: str, secret: str = "") -> None:
+        """A program takes the lock, and writes with both kinds of token. ``LockIndex`` needs a key that is not deleted."""
+        with Client(agent.api.address, token=secret) as client, client.lock(key, lock_delay=0) as lock:
+            self.write(f"fence of {key}", lock.fence)
+            path, session = f"/v1/kv/leader-of-{key}", agent.api.get(f"/v1/kv/{key}").json()[0]["Session"]
+            assert agent.api.put(f"{path}?acquire={session}").json()
+            self.write(f"LockIndex of {key}", agent.api.get(path).json()[0]["LockIndex"])
+            assert agent.api.put(f"{path}?release={session}").json()
+
+    def is_written_by_many(self, agent: Machine, secret: str = "", for_s: float = 0) -> None:
+        """The backup has the key ``saved``, and lacks ``newer``."""
+        until, turns = time.monotonic() + for_s, 0
+        while turns < 5 or time.monotonic() < until:
+            turns += 1
+            for key in ("saved", "newer"):
+                self.is_written_by_holder(agent, key, secret)
+
+    def accepts_next_holders(self, agent: Machine, secret: str = "") -> None:
+        for key in ("saved", "newer") * 2:
+            self.is_written_by_holder(agent, key, secret)
+
+
+def released():
+    try:
+        return prepared_version(last_version())
+    except NoHistory as error:
+        pytest.skip(str(error))
+
+
+@pytest.mark.parametrize("saved_by", ["this version", "the released version"])
+def test_all_servers_are_lost_and_start_from_the_backup_at_new_addresses(tmp_path: Path, saved_by: str) -> None:
+    """The steps of recovery.md."""
+    with site_in(tmp_path) as site:
+        present, store, place = site.program, Store(), tmp_path / "saved"
+        old, new = ([site.machine(f"{name}-{number}") for number in (1, 2, 3)] for name in ("old", "new"))
+        if saved_by == "the released version":
+            site.program = released()
+        secrets = init(site, "secrets", "-servers=" + ",".join(f"{each.host}:{site.admission_port}" for each in old))
+        site.token, as_always = token_in(secrets), (f"-init-from={secrets}/cluster.json", "-bootstrap-expect=3")
+        for server in old:
+            server.start(*as_always)
+        desk = site.machine("desk").start(f"-invite-file={secrets}/invite").serves()
+        store.is_written_by_holder(desk, "saved", site.token)
+        place.mkdir()
+        desk.cli("snapshot", "save", str(place / "last.snap"))
+        store.is_written_by_many(desk, site.token, LOST_S)
+        index = desk.api.get("/v1/kv/newer").headers["X-Consul-Index"]
+        for server in old:
+            server.destroy()
+
+        site.program = present
+        first = new[0].start("-server", f"-init-from={place}", f"-backup-key-file={secrets}/backup.key").serves()
+        first.cli("secrets", "export", "-servers=" + ",".join(f"{each.host}:{site.admission_port}" for each in new), str(secrets))
+        for server in new[1:]:
+            server.start(*as_always)
+        eventually(lambda: first.run("join", desk.host).returncode == 0, SOON_S)
+        eventually(lambda: desk.voters() == {each.name for each in new}, SOON_S, "the client has returned, and three servers vote")
+
+        gone = desk.serves().api.get(f"/v1/kv/newer?index={index}&wait=10m", within_s=SOON_S)
+        assert (gone.status_code, int(gone.headers["X-Consul-Index"]) > int(index)) == (404, True)
+        store.accepts_next_holders(desk, site.token)
+
+
+def test_servers_that_bootstrap_together_begin_above_the_lost_log_and_a_restore_follows(tmp_path: Path) -> None:
+    with site_in(tmp_path) as site:
+        store, file, old = Store(), str(tmp_path / "last.snap"), site.machine("old").start("-server", "-bootstrap").serves()
+        store.is_written_by_holder(old, "saved")
+        old.cli("snapshot", "save", file)
+        store.is_written_by_many(old)
+        old.destroy()
+
+        one, two = site.machine("one"), site.machine("two")
+        one.start("-server", "-bootstrap-expect=2")
+        two.start("-server", "-bootstrap-expect=2", f"-retry-join={one.host}").serves()
+        assert "fencing" not in two.run("snapshot", "restore", file).stderr
+        store.accepts_next_holders(one.serves())
+
+
+def test_a_server_of_the_released_version_bootstraps_with_one_of_this(tmp_path: Path) -> None:
+    """This version proposes, since it has the lower node ID."""
+    with site_in(tmp_path, "-server", "-bootstrap-expect=2") as site:
+        new = site.machine("new").start("-node-id=00000000-0000-4000-8000-000000000001")
+        site.program = released()
+        old = site.machine("old").start(f"-retry-join={new.host}").serves()
+        assert old.api.get("/v1/kv/serves").json()[0]["CreateIndex"] == new.api.get("/v1/kv/serves").json()[0]["CreateIndex"] < 1000
+        assert "the log begins at index 1, because a server is of an older version" in new.output
+
+
+def test_a_backup_that_is_ahead_of_the_clock_is_no_reason_to_fall(tmp_path: Path) -> None:
+    with site_in(tmp_path) as site:
+        store, file = Store(), str(tmp_path / "last.snap")
+        old = site.first("old", f"-hcl=raft_first_index = {2**52}")
+        store.is_written_by_holder(old, "saved", site.token)
+        old.cli("snapshot", "save", file)
+        store.is_written_by_many(old, site.token)
+        old.destroy()
+        new = site.machine("new").start(f"-init-from={file}").serves()
+        store.accepts_next_holders(new, site.token)
+        assert "the index of the backup is ahead of the clock" in new.output

@@ -1,0 +1,69 @@
+"""After a restore from another cluster, new holders get lock indexes above all that the lost log gave out."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from rostra.catalog.backup.backup import Backup
+from rostra.catalog.backup.restore_upload import restore
+from rostra.catalog.core.snapshot import empty_state
+from rostra.common.model.catalog import RestorePart
+from rostra.common.model.first_index import LEAP
+from rostra.errors import Unsupported
+
+from ..helpers import ID_1, Book, load, op, registration, save, session
+
+
+def log_at(index):
+    book = Book(empty_state(index, 1, 0))
+    book.ok(registration("a"))
+    book.ok(session())
+    return book
+
+
+def next_token(book, key=b"leader"):
+    book.run(op("lock", key, session=ID_1), op("unlock", key, session=ID_1))
+    return book.key(key).lock_index
+
+
+def file_of(book, cluster):
+    return b"".join(Backup(book.state, cluster, "dc1", in_consuls_format=False).file())
+
+
+async def restored(book, file, *, has_older_server=False):
+    async def chunks() -> AsyncIterator[bytes]:
+        yield file
+
+    async def propose(part: RestorePart) -> int:
+        if has_older_server and part.raises_lock_indexes:
+            raise Unsupported("level 6")
+        return book.ok(part).outcome.index
+
+    return [step async for step in restore(chunks(), lambda: book.state, propose, own_cluster="own")][-1]
+
+
+async def test_they_stay_high_after_a_snapshot_and_a_restore_of_an_own_backup():
+    lost, book = log_at(0), log_at(LEAP)
+    next_token(lost)
+    index = (await restored(book, file_of(lost, "lost"))).index
+    assert (book.key(b"leader").lock_index, next_token(book), next_token(book)) == (1, index, index + 1)
+    book = Book(load(save(book.state)))
+    assert next_token(book, b"newer") == index
+    await restored(book, file_of(book, "own"))
+    assert next_token(book, b"newest") == index
+
+
+@pytest.mark.parametrize(("index", "cluster", "has_older_server"), [(0, "lost", False), (LEAP, "own", False), (LEAP, "lost", True)])
+async def test_they_go_on_from_the_file_in_a_short_log_the_same_cluster_or_beside_an_older_server(index, cluster, has_older_server):
+    saved, book = log_at(0), log_at(index)
+    next_token(saved)
+    await restored(book, file_of(saved, cluster), has_older_server=has_older_server)
+    assert next_token(book) == 2
+
+
+async def test_a_restore_warns_if_the_file_is_ahead_of_the_log():
+    (warning,) = (await restored(log_at(LEAP), file_of(log_at(5 * LEAP), "lost"))).warnings
+    assert "Indexes and fencing tokens fall" in warning
+    assert f"raft_first_index = {6 * LEAP + 2}" in warning
