@@ -290,6 +290,7 @@ class RestorePart(_message.Message):
     HAS_KEY_BATCHES_FIELD_NUMBER: _builtins.int
     NEEDS_LEVEL_5_FIELD_NUMBER: _builtins.int
     NEEDS_LEVEL_6_FIELD_NUMBER: _builtins.int
+    RAISES_LOCK_INDEXES_FIELD_NUMBER: _builtins.int
     restore_id: _builtins.bytes
     """ID of the restore, 16 random bytes."""
     number: _builtins.int
@@ -314,6 +315,8 @@ class RestorePart(_message.Message):
     """Whether the parts have a field that needs level 5."""
     needs_level_6: _builtins.bool
     """Whether the parts have a field that needs level 6."""
+    raises_lock_indexes: _builtins.bool
+    """Whether later holders of a lock get at least the index of this entry as their lock index. That of the last part counts. Needs level 6."""
     @_builtins.property
     def terms(self) -> Global___RestoreTerms:
         """Set in a cluster that admits its nodes: the restore then keeps who belongs to it. That of the last part counts. Needs level 4."""
@@ -339,10 +342,11 @@ class RestorePart(_message.Message):
         has_key_batches: _builtins.bool = ...,
         needs_level_5: _builtins.bool = ...,
         needs_level_6: _builtins.bool = ...,
+        raises_lock_indexes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "frames", b"frames", "has_coordinates", b"has_coordinates", "has_key_batches", b"has_key_batches", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "needs_level_5", b"needs_level_5", "needs_level_6", b"needs_level_6", "number", b"number", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "frames", b"frames", "has_coordinates", b"has_coordinates", "has_key_batches", b"has_key_batches", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "needs_level_5", b"needs_level_5", "needs_level_6", b"needs_level_6", "number", b"number", "raises_lock_indexes", b"raises_lock_indexes", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -658,6 +662,7 @@ class ClusterSecrets(_message.Message):
     NEXT_GOSSIP_KEY_FIELD_NUMBER: _builtins.int
     SEAL_TO_FIELD_NUMBER: _builtins.int
     ANCESTORS_FIELD_NUMBER: _builtins.int
+    LOWEST_LOCK_INDEX_FIELD_NUMBER: _builtins.int
     authority: _builtins.str
     """The certificate of the authority that signs."""
     authority_key: _builtins.str
@@ -672,6 +677,8 @@ class ClusterSecrets(_message.Message):
     """The gossip key that is to become the only one; empty: no change is under way."""
     seal_to: _builtins.str
     """The public key with which backups are sealed; empty: none."""
+    lowest_lock_index: _builtins.int
+    """Lowest lock index of a new holder, set by RestorePart.raises_lock_indexes."""
     @_builtins.property
     def gossip_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """The gossip keys, the primary one first."""
@@ -702,10 +709,11 @@ class ClusterSecrets(_message.Message):
         next_gossip_key: _builtins.bytes = ...,
         seal_to: _builtins.str = ...,
         ancestors: _abc.Iterable[_builtins.str] | None = ...,
+        lowest_lock_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "authority", b"authority", "authority_key", b"authority_key", "bridges", b"bridges", "domain", b"domain", "epoch", b"epoch", "former_authorities", b"former_authorities", "gossip_keys", b"gossip_keys", "next_gossip_key", b"next_gossip_key", "seal_to", b"seal_to", "trusts_former", b"trusts_former"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "authority", b"authority", "authority_key", b"authority_key", "bridges", b"bridges", "domain", b"domain", "epoch", b"epoch", "former_authorities", b"former_authorities", "gossip_keys", b"gossip_keys", "lowest_lock_index", b"lowest_lock_index", "next_gossip_key", b"next_gossip_key", "seal_to", b"seal_to", "trusts_former", b"trusts_former"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1235,6 +1243,7 @@ class StatePreamble(_message.Message):
     KEYS_RESTORED_AT_FIELD_NUMBER: _builtins.int
     DATE_LEAD_NS_FIELD_NUMBER: _builtins.int
     ANCESTORS_FIELD_NUMBER: _builtins.int
+    LOWEST_LOCK_INDEX_FIELD_NUMBER: _builtins.int
     format_version: _builtins.int
     """Format version; 1 today."""
     applied_index: _builtins.int
@@ -1249,6 +1258,8 @@ class StatePreamble(_message.Message):
     """Index of the restore that brought keys with lower indexes of their own; 0: there was none."""
     date_lead_ns: _builtins.int
     """How far the date is ahead of time_ns. It is only shown to people, so it needs no level."""
+    lowest_lock_index: _builtins.int
+    """Lowest lock index of a new holder, set by RestorePart.raises_lock_indexes."""
     @_builtins.property
     def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The clusters that restores have named in RestorePart.ancestors, the latest last."""
@@ -1264,10 +1275,11 @@ class StatePreamble(_message.Message):
         keys_restored_at: _builtins.int = ...,
         date_lead_ns: _builtins.int = ...,
         ancestors: _abc.Iterable[_builtins.str] | None = ...,
+        lowest_lock_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "applied_index", b"applied_index", "applied_term", b"applied_term", "date_lead_ns", b"date_lead_ns", "forgotten_floor", b"forgotten_floor", "format_version", b"format_version", "keys_restored_at", b"keys_restored_at", "time_ns", b"time_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "applied_index", b"applied_index", "applied_term", b"applied_term", "date_lead_ns", b"date_lead_ns", "forgotten_floor", b"forgotten_floor", "format_version", b"format_version", "keys_restored_at", b"keys_restored_at", "lowest_lock_index", b"lowest_lock_index", "time_ns", b"time_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

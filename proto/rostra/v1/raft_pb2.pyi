@@ -874,8 +874,11 @@ class PromiseBootstrapRequest(_message.Message):
     HELLO_FIELD_NUMBER: _builtins.int
     CONFIGURATION_FIELD_NUMBER: _builtins.int
     EXPECT_FIELD_NUMBER: _builtins.int
+    FIRST_INDEX_FIELD_NUMBER: _builtins.int
     expect: _builtins.int
     """Number of servers that every server expects."""
+    first_index: _builtins.int
+    """Index at which the log begins, as a part of the promise; 0 means 1. A higher one needs level 6 on every server."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """The caller's Hello."""
@@ -890,10 +893,11 @@ class PromiseBootstrapRequest(_message.Message):
         hello: _common_pb2.Hello | None = ...,
         configuration: Global___Configuration | None = ...,
         expect: _builtins.int = ...,
+        first_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["configuration", b"configuration", "hello", b"hello"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configuration", b"configuration", "expect", b"expect", "hello", b"hello"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configuration", b"configuration", "expect", b"expect", "first_index", b"first_index", "hello", b"hello"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -909,10 +913,13 @@ class PromiseBootstrapResponse(_message.Message):
     EARLIER_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     STORE_FIELD_NUMBER: _builtins.int
+    EARLIER_FIRST_INDEX_FIELD_NUMBER: _builtins.int
     promised: _builtins.bool
     """Whether the promise was given and is on disk."""
     reason: _builtins.str
     """The reason for a refusal, in one line."""
+    earlier_first_index: _builtins.int
+    """The first index that was promised with `earlier`; 0 means 1."""
     @_builtins.property
     def earlier(self) -> Global___Configuration:
         """The configuration that was promised before, if that is the reason for the refusal, or if only it was requested."""
@@ -928,10 +935,11 @@ class PromiseBootstrapResponse(_message.Message):
         earlier: Global___Configuration | None = ...,
         reason: _builtins.str = ...,
         store: Global___PeerId | None = ...,
+        earlier_first_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["earlier", b"earlier", "store", b"store"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["earlier", b"earlier", "promised", b"promised", "reason", b"reason", "store", b"store"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["earlier", b"earlier", "earlier_first_index", b"earlier_first_index", "promised", b"promised", "reason", b"reason", "store", b"store"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
