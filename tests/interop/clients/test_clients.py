@@ -11,11 +11,13 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
+from rostra.common.model.first_index import index_of_clock
 from tests.support.consul import running_consul
 from tests.support.waiting import eventually
 
@@ -30,9 +32,10 @@ NODE = "n1"
 
 @pytest.fixture(scope="module")
 def agents(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]]:
-    """The HTTP addresses of a Consul and a rostra in development mode, both with a healthy node of the same name."""
+    """The HTTP addresses of a Consul and a rostra in development mode, both with a healthy node of the same name. rostra has
+    the large indexes of a real cluster."""
     require("consul")
-    ours = dev_agent(tmp_path_factory.mktemp("rostra"), node=NODE)
+    ours = dev_agent(tmp_path_factory.mktemp("rostra"), f"-hcl=raft_first_index = {index_of_clock(time.time())}", node=NODE)
     try:
         ours.start()
         eventually(lambda: ours.api.get("/v1/health/state/passing").json(), 60, "rostra's node is healthy")

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from rostra.common.role_clients.consensus import CommittedEntry, ConsensusClient, Entries, SnapshotStart
+from rostra.common.role_clients.consensus import CommittedEntry, ConsensusClient, Entries, SnapshotData, SnapshotStart
 from rostra.common.rpc.channels import connect
 from rostra.version import COMMAND_LEVEL
 from tests.support.ports import Ports
@@ -26,7 +26,8 @@ START_LIMIT_S: Final = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Log:
-    """What a server has committed, as it hands it to its state machine: entries in order, after a snapshot if ``base`` is not 0."""
+    """What a server has committed, as it hands it to its state machine: entries in order, after a snapshot if ``base`` is not 0. The
+    empty snapshot with which a log begins does not count."""
 
     base: int
     entries: Sequence[CommittedEntry]
@@ -114,7 +115,7 @@ class Server:
             client = ConsensusClient(channel)
             commit_index = (await client.get_status(5.0)).leadership.commit_index
             entries: list[CommittedEntry] = []
-            base = 0
+            base, has_state = 0, False
             async with client.attach(command_level=COMMAND_LEVEL) as stream, asyncio.timeout(20):
                 while base + len(entries) < commit_index:
                     match await stream.receive():
@@ -123,7 +124,9 @@ class Server:
                             await stream.report_applied(entries[-1].index)
                         case SnapshotStart() as start:
                             base, entries = start.last_index, []
-            return Log(base, entries)
+                        case SnapshotData(data=data):
+                            has_state |= bool(data)
+            return Log(base if has_state or not entries else 0, entries)
 
 
 class Servers:

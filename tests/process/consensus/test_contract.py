@@ -128,7 +128,7 @@ async def test_a_snapshot_takes_the_place_of_the_entries_that_it_covers(cluster:
     (after,) = await leader.propose(b"after it")
     async with asyncio.timeout(30):
         # The old entries go a little later.
-        while (seen := await leader.read(after.index)).start is None or not seen.start.last_index:  # noqa: ASYNC110
+        while (seen := await leader.read(after.index)).start is None or seen.start.last_index < applied.index:  # noqa: ASYNC110
             await asyncio.sleep(0.05)
     assert (seen.start.cluster_id, seen.start.last_index, seen.start.last_term) == (status.cluster_id, applied.index, applied.term)
     assert seen.snapshot == data
