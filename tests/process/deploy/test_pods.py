@@ -219,7 +219,7 @@ def test_on_etcd_the_cluster_outlives_all_server_pods_and_begins_again_from_a_ba
         (tmp_path / "backups" / "saved.snap.age").chmod(0o644)
         pods.lose("rostra-server-a")
         pods.lose("rostra-server-b")
-        new_log = "--set=servers.extraConfig.etcd.prefix=/again/,servers.extraConfig.etcd.first_index=1000000"
+        new_log = "--set=servers.extraConfig.etcd.prefix=/again/"
         pods.objects = rendered(*on_etcd, new_log, f"{RESTORE}/saved.snap.age")
         pods.secrets["rostra-restore"] = {"backup.key": (tmp_path / "secrets" / "backup.key").read_text()}
         pods.start_servers({"rostra-server-c": "127.0.51.3"})
