@@ -662,7 +662,6 @@ class ClusterSecrets(_message.Message):
     NEXT_GOSSIP_KEY_FIELD_NUMBER: _builtins.int
     SEAL_TO_FIELD_NUMBER: _builtins.int
     ANCESTORS_FIELD_NUMBER: _builtins.int
-    LOWEST_LOCK_INDEX_FIELD_NUMBER: _builtins.int
     authority: _builtins.str
     """The certificate of the authority that signs."""
     authority_key: _builtins.str
@@ -677,8 +676,6 @@ class ClusterSecrets(_message.Message):
     """The gossip key that is to become the only one; empty: no change is under way."""
     seal_to: _builtins.str
     """The public key with which backups are sealed; empty: none."""
-    lowest_lock_index: _builtins.int
-    """Lowest lock index of a new holder, set by RestorePart.raises_lock_indexes."""
     @_builtins.property
     def gossip_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """The gossip keys, the primary one first."""
@@ -709,11 +706,10 @@ class ClusterSecrets(_message.Message):
         next_gossip_key: _builtins.bytes = ...,
         seal_to: _builtins.str = ...,
         ancestors: _abc.Iterable[_builtins.str] | None = ...,
-        lowest_lock_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "authority", b"authority", "authority_key", b"authority_key", "bridges", b"bridges", "domain", b"domain", "epoch", b"epoch", "former_authorities", b"former_authorities", "gossip_keys", b"gossip_keys", "lowest_lock_index", b"lowest_lock_index", "next_gossip_key", b"next_gossip_key", "seal_to", b"seal_to", "trusts_former", b"trusts_former"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "authority", b"authority", "authority_key", b"authority_key", "bridges", b"bridges", "domain", b"domain", "epoch", b"epoch", "former_authorities", b"former_authorities", "gossip_keys", b"gossip_keys", "next_gossip_key", b"next_gossip_key", "seal_to", b"seal_to", "trusts_former", b"trusts_former"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
