@@ -136,5 +136,5 @@ def test_a_cluster_moves_from_raft_to_etcd_and_back_with_all_its_data(tmp_path: 
             servers.wait_for_voters(3)
         for watcher in watchers:
             assert watcher.indexes == sorted(watcher.indexes), watcher.url
-            assert watcher.indexes[0] < 1000
+            assert watcher.indexes[0] < index
             assert watcher.indexes[-1] > index
