@@ -35,7 +35,10 @@ log = logging.getLogger("rostra.consensus")
 class BootstrapPromises(Protocol):
     """The promise of a server that belongs to no cluster yet: ``bootstrap.Promises``."""
 
-    def promise(self, configuration: Configuration | None, expect: int) -> tuple[Configuration | None, str]:
+    first_index: int
+    """That of the promised configuration."""
+
+    def promise(self, configuration: Configuration | None, expect: int, first_index: int) -> tuple[Configuration | None, str]:
         """Returns an earlier promise, and the reason for a refusal. An empty reason means that the promise is given. Without a
         configuration it only returns the earlier promise."""
         ...
