@@ -66,7 +66,7 @@ class Visitor:
     def check_accessibility(self) -> None:
         """Fails if axe finds a fault in the page as it is now, in light or dark colours."""
         for colours, script in (("light", AXE_SCRIPT), ("dark", "")):  # which stays in the page
-            self.page.emulate_media(color_scheme=colours)
+            self.page.emulate_media(color_scheme=colours, reduced_motion="reduce")  # else a row may be between the two colours
             found = Axe(script).run(self.page)
             assert found.violations_count == 0, f"{colours}: {found.generate_report()}"
 
