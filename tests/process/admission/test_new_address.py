@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 from tests.support.waiting import eventually
@@ -19,10 +20,17 @@ def test_a_client_that_missed_new_secrets_returns_as_the_error_of_join_says(tmp_
         for secret in ("gossip-key", "authority"):
             old.cli("rotate", secret)
         invite.write_text(old.invite())
+        for session in ({"Name": "bound"}, {"Name": "unbound", "NodeChecks": []}):
+            old.api.put("/v1/session/create", session).raise_for_status()
         old.cli("snapshot", "save", file)
+        old.cli("secrets", "export", str(tmp_path / "secrets"))
         old.destroy()
 
         new = site.machine("new").start(f"-init-from={file}").serves()
+        assert f"No server has {old.host}:" in new.cli("secrets", "export", str(tmp_path / "secrets"))
+        assert json.loads((tmp_path / "secrets" / "cluster.json").read_text())["Servers"] == [f"{new.host}:{site.admission_port}"]
+        site.machine("later").start(f"-invite-file={tmp_path}/secrets/invite").serves()
+        assert [each["Name"] for each in new.api.get("/v1/session/list").json()] == ["unbound"]
         client.start()
 
         def refusal() -> str:

@@ -23,7 +23,11 @@ def run(arguments: Sequence[str]) -> None:
         arguments_max=1,
     )
     add_http_flags(parser)
-    parser.values("servers", "As for rostra init. By default those in DIR/cluster.json, or the present addresses.", metavar="names")
+    parser.values(
+        "servers",
+        "As for rostra init. By default those in DIR/cluster.json, with the present addresses in place of any that no server has.",
+        metavar="names",
+    )
     options = parser.parse(arguments)
     servers, folder = server_addresses(options.servers), SecretsFolder(options)
     folder.require_own(folder.holders()["Fingerprints"])

@@ -6,6 +6,7 @@ import contextlib
 import json
 import uuid
 from collections.abc import Collection, Iterator, Sequence
+from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Any, Final
 
@@ -75,10 +76,10 @@ class SecretsFolder:
         self.api = with_token(self._options, new)
 
     def export(self, servers: Sequence[str] = ()) -> None:
-        """Without ``servers``, the names in the present ``cluster.json`` stay."""
+        """Without ``servers``, those in the present ``cluster.json`` are brought up to date."""
         answer = self.api.ask("PUT", f"{PATH}/export", "exporting the secrets")
         cluster, old = read_cluster_file(json.loads(answer.body)["ClusterFile"].encode()), self._cluster_file()
-        cluster = replace(cluster, servers=tuple(servers) or (old or cluster).servers)
+        cluster = replace(cluster, servers=tuple(servers) or (self._updated(old.servers, cluster.servers) if old else cluster.servers))
         pending = self._tokens.value(TO_DELETE)  # of an interrupted rostra rotate token
         self._tokens.write(cluster.tokens.management, pending and TO_DELETE + pending)
         invite = f"{cluster.invite(for_servers=False).text}\n"
@@ -95,6 +96,17 @@ class SecretsFolder:
         answer = self.api.ask("PUT", "/v1/acl/invitation", "inviting the replicas", body=b'{"Edge": true, "TTL": "never"}')
         replace_file(file.resolve(), f"{json.loads(answer.body)['Invitation']}\n".encode())
         print_line(f"Wrote {file}. Give it to the replicas now: none can start with its old invitation")
+
+    def _updated(self, written: Sequence[str], running: Sequence[str]) -> tuple[str, ...]:
+        """Says what changes. The list of peers is asked, not that of members: a backup also brings back the records of lost servers."""
+        peers = self.api.get("/v1/operator/raft/configuration", "listing the servers", dict)["Servers"]
+        servers = present_servers(written, running, [each["Address"] for each in peers])
+        if dropped := [each for each in written if each not in servers]:
+            print_line(
+                f"No server has {', '.join(dropped)}, so the files now name {', '.join(servers)}. "
+                "To name others, such as a load balancer, run rostra secrets export -servers"
+            )
+        return servers
 
     def _secret(self) -> str:
         token = token_of(self.api)
@@ -113,6 +125,26 @@ class SecretsFolder:
         except BadRequest:
             return False
         return old is not None and token_of(with_token(self._options, old.tokens.server_invitation)) is not None
+
+
+def present_servers(written: Sequence[str], running: Sequence[str], peers: Sequence[str]) -> tuple[str, ...]:
+    """The admission ports for files that had ``written``. Names stay, and so do the addresses of servers. If one is dropped, those of all
+    ``running`` servers are added. ``peers`` has the server ports, also of servers that are off."""
+    ports = {_parsed(each) for each in running}
+    hosts_off = {_parsed(each)[0] for each in peers} - {host for host, _ in ports}
+    kept = {port: each for each in written if (port := _parsed(each)) in ports or isinstance(port[0], str) or port[0] in hosts_off}
+    if all(_parsed(each) in kept for each in written):
+        return tuple(written)
+    return (*kept.values(), *(each for each in running if _parsed(each) not in kept))
+
+
+def _parsed(address: str) -> tuple[IPv4Address | IPv6Address | str, str]:
+    """The host and the port. Only a name stays a text."""
+    host, _, port = address.rpartition(":")
+    try:
+        return ip_address(host.strip("[]")), port
+    except ValueError:
+        return host, port
 
 
 def _fingerprint_in(file: Path) -> str:

@@ -1,0 +1,22 @@
+"""Which servers the exported files name."""
+
+from __future__ import annotations
+
+import pytest
+
+from rostra.cli.commands.secrets_folder import present_servers
+
+RUNNING = ("10.0.0.1:8303", "[fd00::2]:8303")
+PEERS = ("10.0.0.1:8300", "[fd00::2]:8300", "10.0.0.3:8300")
+
+
+@pytest.mark.parametrize("written", [(), ("rostra.example:8303",), ("10.0.0.1:8303", "10.0.0.3:8303"), ("[FD00:0::2]:8303",)])
+def test_names_and_the_addresses_of_servers_stay_also_of_one_that_is_off(written):
+    assert present_servers(written, RUNNING, PEERS) == written
+
+
+@pytest.mark.parametrize("gone", ["10.9.9.9:8303", "[fd00::9]:8303", "10.0.0.1:9303"])
+def test_the_running_servers_take_the_place_of_an_address_that_no_server_has(gone):
+    assert present_servers([gone], RUNNING, PEERS) == RUNNING
+    kept = ("rostra.example:8303", "10.0.0.3:8303", "10.0.0.1:8303")
+    assert present_servers([gone, *kept], RUNNING, PEERS) == (*kept, "[fd00::2]:8303")
