@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_json, print_table
 from rostra.cli.snapshot_files import add_key_flag
-from rostra.common.backup.newest import SHORT_ID, Candidate, shown_time
+from rostra.common.backup.newest import MAX_NOTES, SHORT_ID, Candidate, shown_time
 from rostra.common.backup.sources import list_backups
 from rostra.errors import BadRequest
 
@@ -40,7 +40,9 @@ def run(arguments: Sequence[str]) -> None:
     else:
         complain(f"{options.arguments[0]} has no backups")
     if unread := [each for each in found if each.problem]:
-        complain(f"Where the cluster is unknown, the time may be that of a copy. {unread[-1].source} cannot be read: {unread[-1].problem}")
+        reasons = "\n".join(f"{each.source} cannot be read: {each.problem}" for each in reversed(unread[-MAX_NOTES:]))
+        further = f"\n{len(unread) - MAX_NOTES} older files cannot be read either" if len(unread) > MAX_NOTES else ""
+        complain(f"Where the cluster is unknown, the time may be that of a copy. {reasons}{further}")
 
 
 def _fields(file: Candidate) -> dict[str, object]:

@@ -55,7 +55,7 @@ def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_sec
     own = next(iter(lasting), strays)
     chosen = _newest(own)
     if chosen.meta is None:
-        return Choice(chosen, ())  # opening it gives the error
+        raise ValueError(_may_be_newest(chosen))  # a second attempt might read it, but nothing shows that it is the newest
     notes = _check_unread(chosen, [each for each in (*own, *strays) if each.meta is None], own, now_s, has_key=has_key)
     for rival in own:
         if saved_s(rival.meta) > saved_s(chosen.meta) and _index(rival) < _index(chosen):
@@ -116,17 +116,19 @@ def _continues(later: Sequence[Candidate], earlier: Sequence[Candidate]) -> bool
 
 def _check_unread(chosen: Candidate, unread: Sequence[Candidate], own: Sequence[Candidate], now_s: float, *, has_key: bool) -> list[str]:
     """Raises ``ValueError`` for a file that may be the right one. Returns notes about the others, except those that are surely older."""
-    known_s = max((each.time_s for each in own if each.meta is not None and each.time_s <= now_s), default=chosen.time_s)
+    known_s = max((each.time_s for each in own if each.meta is not None and each.time_s <= now_s), default=0)
     notes = []
     for each in sorted(unread, key=lambda file: -file.time_s):
-        if each.time_s > max(known_s, chosen.time_s) or (each.is_sealed and not has_key and not each.cluster):
-            raise ValueError(
-                f"{each.source} may be the newest backup, but cannot be read: {each.problem}. "
-                f"The newest one that can be read is this; name it to take it:{_table([chosen])}"
-            )
+        is_in_doubt = not each.cluster and (each.time_s == known_s or (each.is_sealed and not has_key))
+        if each.time_s > known_s or is_in_doubt:
+            raise ValueError(f"{_may_be_newest(each)}. The newest one that can be read is this; name it to take it:{_table([chosen])}")
         if not each.cluster or each.time_s >= known_s:
             notes.append(f"{each.source} is passed over: it is not newer, and cannot be read: {each.problem}")
     return notes
+
+
+def _may_be_newest(file: Candidate) -> str:
+    return f"{file.source} may be the newest backup, but cannot be read: {file.problem}"
 
 
 def _table(files: Sequence[Candidate]) -> str:

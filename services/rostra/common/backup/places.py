@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import stat
 from collections.abc import Generator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -42,6 +43,15 @@ class Folder:
                 if path.name.startswith(prefix) and path.is_file():
                     status = path.stat()
                     found.append(Stored(path.name, status.st_size, int(status.st_mtime)))
+        return found
+
+    def broken_links(self) -> list[Stored]:
+        """The symbolic links whose target cannot be reached, as on a disk that is not mounted. The time is that of the link."""
+        found = []
+        for path in self._path.iterdir():
+            with suppress(FileNotFoundError):
+                if stat.S_ISLNK((status := path.lstat()).st_mode) and not os.path.exists(path):
+                    found.append(Stored(path.name, 0, int(status.st_mtime)))
         return found
 
     def read(self, name: str) -> tuple[IO[bytes], int]:

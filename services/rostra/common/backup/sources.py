@@ -65,9 +65,14 @@ def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator
 def open_stored(source: str, keys: Keys, *, needs_secrets: bool = False) -> Iterator[StoredBackup]:
     """``source`` is a path or ``s3://BUCKET/KEY``. A folder or a prefix stands for its newest backup (``newest.choose``)."""
     with _explained(f"Error opening snapshot file: open {source}"):
-        source, notes, file, size = _open(source, keys, needs_secrets=needs_secrets)
+        name, notes, file, size = _open(source, keys, needs_secrets=needs_secrets)
     with closing(file):
-        yield StoredBackup(source, parts_of(file, source), size, notes)
+        try:
+            yield StoredBackup(name, parts_of(file, name), size, notes)
+        except BadSnapshot as error:
+            if name == source or name in str(error):
+                raise
+            raise BadSnapshot(f"{name}: {error}") from None
 
 
 def parts_of(file: IO[bytes], name: str) -> Iterator[bytes]:
@@ -87,9 +92,7 @@ def size_of(file: IO[bytes]) -> int | None:
 
 def peek_seal(parts: Iterator[bytes]) -> tuple[Iterator[bytes], bool]:
     """All the parts again, and whether the file is sealed."""
-    head = b""
-    while len(head) < archive.HEAD_BYTES and (part := next(parts, None)) is not None:
-        head += part
+    head = _head_of(parts)
     return chain([head] if head else [], parts), archive.is_sealed(head)
 
 
@@ -184,7 +187,8 @@ def _bucket(source: str) -> Bucket | None:
 
 def _visible(place: Folder | Bucket) -> list[Stored]:
     """A file that is still being written has a hidden name."""
-    return [each for each in place.files() if each.name and not each.name.startswith(".")]
+    files = [*place.files(), *(place.broken_links() if isinstance(place, Folder) else ())]
+    return [each for each in files if each.name and not each.name.startswith(".")]
 
 
 def _scheduled(name: str) -> tuple[str, str, int] | None:
@@ -214,7 +218,7 @@ def _worth_opening(files: Sequence[Stored]) -> list[Stored]:
 
 
 def _described(place: Folder | Bucket, files: Sequence[Stored], keys: Keys) -> list[Candidate]:
-    """Reads the start of each file. Leaves out those that are no backups."""
+    """Reads the start of each file. Leaves out only those whose start shows that they are no backups."""
     describe = partial(_describe, place, keys)
     if isinstance(place, Folder):
         return list(filter(None, map(describe, files)))
@@ -228,18 +232,35 @@ def _describe(place: Folder | Bucket, keys: Keys, file: Stored) -> Candidate | N
     found = _by_name(place, file) or Candidate(place.where(file.name), file.size, file.time_s, is_sealed=False)
     with closing(place.start_of(file)) as start:
         try:
-            parts, is_sealed = peek_seal(start)
+            head = _head_of(start)
         except Exception as error:  # also those of botocore
-            return found._replace(problem=_reason(error)) if file.name.endswith((ENDING, SEALED_ENDING)) else None
+            return found._replace(problem=_reason(error))
+        if not (_may_be_backup(head) or file.name.endswith((ENDING, SEALED_ENDING))):
+            return None
+        parts, is_sealed = chain([head], start), archive.is_sealed(head)
         found = found._replace(is_sealed=is_sealed)
         if is_sealed:
             keys.load()  # a bad key file is no problem of this backup
         try:
             meta = description_in(keys.unsealed("it", parts) if is_sealed else parts)
         except Exception as error:
-            is_other = isinstance(error, BadSnapshot) and not file.name.endswith((ENDING, SEALED_ENDING))
-            return None if is_other else found._replace(problem=_reason(error))
+            return found._replace(problem=_reason(error))
     return found._replace(meta=meta, time_s=found.time_s if found.named_cluster else int(saved_s(meta)) or found.time_s)
+
+
+def _head_of(parts: Iterator[bytes]) -> bytes:
+    """Takes the first parts: at least ``HEAD_BYTES``, unless the file is shorter."""
+    head = b""
+    while len(head) < archive.HEAD_BYTES and (part := next(parts, None)) is not None:
+        head += part
+    return head
+
+
+def _may_be_backup(head: bytes) -> bool:
+    """Whether the file begins as gzip or age do, or ends before that shows. A start of zeros counts too: a crash can leave one."""
+    text = archive.without_spacing(head[: archive.HEAD_BYTES])
+    starts = ((archive.GZIP_MAGIC, head), (archive.SEALED_MAGIC, head), (archive.ARMOR_BEGIN, text))
+    return any(magic.startswith(start[: len(magic)]) for magic, start in starts)
 
 
 def _reason(error: Exception) -> str:

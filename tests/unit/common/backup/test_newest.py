@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import io
 import os
+from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from msgspec import UNSET
 
-from rostra.common.backup.archive import ArchiveWriter, Meta
+from rostra.common.backup.archive import ArchiveReader, ArchiveWriter, Meta
 from rostra.common.backup.newest import shown_time
-from rostra.common.backup.places import Folder
+from rostra.common.backup.places import Bucket, Folder
 from rostra.common.backup.schedule import file_name
 from rostra.common.backup.seal import new_key, seal
-from rostra.common.backup.sources import KEY_VARIABLE, Keys, list_backups, open_stored
+from rostra.common.backup.sources import KEY_VARIABLE, Keys, list_backups, open_backup, open_stored
 from rostra.common.model.admission import Heritage
 from rostra.errors import BadRequest
 
@@ -111,6 +114,63 @@ def test_an_older_file_is_not_taken_because_the_newest_cannot_be_read(place, nam
     assert place.offered("is sealed: name the file with its key", key="") == [older]
     Path(newest).write_bytes(b"")
     assert place.offered("is empty") == [older]
+
+
+@pytest.mark.parametrize("to", ["", RECIPIENT], ids=["plain", "sealed"])
+def test_no_cut_makes_a_backup_something_else_whatever_its_name(place, to):
+    older, newest = place.save(A, 10, 0, "monday.tgz"), Path(place.save(A, 20, 60, "tuesday.tgz", to=to))
+    whole = newest.read_bytes()
+    for damaged in (*(whole[:size] for size in (0, 1, 2, 10, 19, 100)), bytes(len(whole)), b"-----BEGIN AGE"):
+        newest.write_bytes(damaged)
+        assert place.offered(f"{newest} may be the newest") == [older]
+        assert [(each.source, bool(each.problem)) for each in list_backups(str(place.path), str(place.key))][1] == (str(newest), True)
+
+
+def test_damage_behind_the_description_names_the_file_too(place):
+    newest, reader = Path(place.save(A, 20, 60, "tuesday.tgz", to="")), ArchiveReader()
+    newest.write_bytes(newest.read_bytes()[:-4])
+
+    def read():
+        with open_backup(str(place.path)) as (_, parts):
+            list(reader.feed(b"".join(parts)))
+            reader.finish()
+
+    with pytest.raises(BadRequest, match=f"{newest}: the snapshot is cut off"):
+        read()
+
+
+def test_a_link_to_a_disk_that_is_gone_may_be_the_newest(place):
+    older = place.save(A, 10, 0)
+    (place.path / "tuesday").symlink_to(place.path / "unmounted" / "tuesday")
+    assert place.offered("tuesday may be the newest.*no such file") == [older]
+
+
+@pytest.mark.parametrize(("readable_s", "written_s"), [(0, 0), (FUTURE_S, 60)], ids=["same second", "wrong clock"])
+def test_an_unreadable_file_is_passed_over_only_if_it_is_surely_older(place, readable_s, written_s):
+    readable, empty = place.save(A, 10, readable_s), place.path / "tuesday"
+    empty.touch()
+    os.utime(empty, (START_S + written_s,) * 2)
+    assert place.offered(f"{empty} may be the newest") == [readable]
+
+
+@pytest.mark.parametrize("failing", [["tuesday.tgz"], ["monday.tgz", "tuesday.tgz"]])
+def test_an_object_that_a_bucket_refuses_for_a_moment_stops_the_choice(place, monkeypatch, failing):
+    place.save(A, 10, 0, "monday.tgz")
+    place.save(A, 20, 60, "tuesday.tgz")
+    listed = [{"Key": each.name, "Size": each.stat().st_size, "LastModified": datetime.fromtimestamp(START_S + 61, UTC)}
+              for each in place.path.iterdir()]  # fmt: skip
+
+    def get_object(**request):
+        if "Range" in request and request["Key"] in failing:
+            raise RuntimeError("SlowDown")
+        return {"Body": io.BytesIO(data := (place.path / request["Key"]).read_bytes()), "ContentLength": len(data)}
+
+    pages = SimpleNamespace(paginate=lambda **request: [{"Contents": listed}])
+    client = SimpleNamespace(get_object=get_object, get_paginator=lambda name: pages)
+    monkeypatch.setattr(Bucket, "_connect", lambda bucket: vars(bucket).update(_client=client) or client)
+    with pytest.raises(BadRequest, match=r"s3://bkt/tuesday\.tgz may be the newest.*SlowDown"), open_backup("s3://bkt", str(place.key)):
+        pass
+    assert [each.source for each in list_backups("s3://bkt", str(place.key)) if each.problem] == [f"s3://bkt/{each}" for each in failing]
 
 
 def test_an_older_file_with_a_lost_key_is_not_in_the_way(place):
