@@ -53,4 +53,4 @@ class KeptKeys:
 def _living(status: SecretsStatus, pool: str) -> Sequence[Follower]:
     if not status.epoch:
         raise NotReady(status.refusal)
-    return [each for each in status.followers if each.is_alive and (each.is_server or pool != WAN)]
+    return [each for each in (*status.followers, *status.skipped_clients) if each.is_alive and (each.is_server or pool != WAN)]

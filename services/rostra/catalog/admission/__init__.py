@@ -11,6 +11,7 @@
 ``reports``     records that a member has reported
 ``secrets``     keeps the secrets of the cluster in the log, and leads their changes
 ``steps``       the steps of a change, and whom each waits for
+``patience``    how long a step waits for a client
 ``backup_key``  the key for sealed backups, and which servers have saved the present secrets
 ``older_clients``  gives the gossip keys to clients of version 0.3
 ``servicer``    SecretsService

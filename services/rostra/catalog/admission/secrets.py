@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from prometheus_client import Gauge
 
 from rostra.catalog.admission.older_clients import give_keys
+from rostra.catalog.admission.patience import Patience
 from rostra.catalog.admission.steps import followers_of, gossip_step, next_step
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
@@ -74,6 +75,7 @@ class SecretsKeeper:
         self._served: tuple[tuple[bytes, ...], set[str]] = ((), set())
         """Gossip keys, and the clients of version 0.3 that have them."""
         self._step_since = (0, 0.0)
+        self._patience = Patience(settings.certificate_lifetime_s / 2)
         self._lost: Heritage | None = None
         """Secrets that the log has lost, until it has them again."""
 
@@ -95,10 +97,24 @@ class SecretsKeeper:
         served = self._served[1] if self._served[0] == secrets.gossip_keys else ()
         renews_after_ns = round(self.settings.certificate_lifetime_s / 2 * 1e9)
         found = followers_of(self._parts.driver.state.store, self._members.members, voters, served, renews_after_ns, time.time_ns())
+        for name in self._patience.look(secrets.epoch, found, self._reported, time.monotonic()):
+            log.warning("a client does not take the new secrets: going on as if it were off", extra={"node": name, "epoch": secrets.epoch})
         if not all(each.has_keys for each in found):  # for example a client of version 0.3 that has come since
             self._finished = 0
             self._changed.set()
         return found
+
+    def split(self, followers: Sequence[Follower]) -> tuple[list[Follower], list[Follower]]:
+        """Takes the result of ``followers``. Returns those that a change waits for, and the clients that it treats as off. These stay
+        listed when they fail in gossip, as a new key makes them do."""
+        skipped, living = self._patience.skipped, {each.name: each for each in followers}
+        awaited = [each for each in followers if each.is_server or each.name not in skipped]
+        others = (living.get(name) or Follower(name, is_alive=False, epoch=self._reported(name) or 0) for name in sorted(skipped))
+        return awaited, [each for each in others if not each.is_server]
+
+    def _reported(self, name: str) -> int | None:
+        record = self._parts.driver.state.store.access.member(name)
+        return None if record is None else record.membership.epoch if record.membership else 0
 
     async def write(self, secrets: Heritage) -> int:
         """Stores the secrets that follow those of their epoch. Returns the log index. Raises ``Conflict`` if others were quicker."""
@@ -151,6 +167,7 @@ class SecretsKeeper:
         _EPOCH.set(secrets.epoch)
         if not is_leader:
             self._finished, self._step_since = 0, (0, 0.0)
+            self._patience.forget()
             self._show_waiting(secrets.epoch, ())
         leads = is_leader and secrets.epoch != self._finished
         if secrets.epoch != self._announced or (leads and not self._has_tag(secrets.epoch)):  # gossip loses the tag when it restarts
@@ -203,15 +220,16 @@ class SecretsKeeper:
     async def _lead(self) -> None:
         followers, secrets = await self.followers(), self.present
         assert secrets is not None
-        waiting = [each.name for each in followers if not (each.has_keys and each.has_authority)]
+        awaited, _ = self.split(followers)
+        waiting = [each.name for each in awaited if not each.has_all]
         self._show_waiting(secrets.epoch, waiting)
-        if (following := next_step(secrets, followers)) != secrets:
+        if (following := next_step(secrets, awaited)) != secrets:
             await self.write(following)
-        elif not waiting:
-            self._finished = secrets.epoch
         elif older := [each.name for each in followers if each.is_older and not each.has_keys]:
             served = self._served[1] if self._served[0] == secrets.gossip_keys else set()
             self._served = secrets.gossip_keys, served | await give_keys(self._gossip, older, secrets.gossip_keys)
+        elif not waiting:
+            self._finished = secrets.epoch
 
     def _show_waiting(self, epoch: int, waiting: Sequence[str]) -> None:
         _WAITING.set(len(waiting))

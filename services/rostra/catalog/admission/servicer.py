@@ -227,7 +227,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
             keeper, _ = self._secrets()
         except Conflict as error:
             return secrets_pb2.SecretsStatus(refusal=str(error))
-        followers = await keeper.followers()
+        followers, skipped = keeper.split(await keeper.followers())
         _, secrets = self._secrets()
         record = self._state.store.access.secrets.get(ONLY)
         return secrets_pb2.SecretsStatus(
@@ -237,6 +237,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
             authority=secrets.authority,
             authority_step=int(secrets.trusts_former),
             followers=[secrets_pb2.SecretsFollower(**asdict(each)) for each in followers],
+            skipped_clients=[secrets_pb2.SecretsFollower(**asdict(each)) for each in skipped],
             backup_key=secrets.seal_to,
             saving_servers=[secrets_pb2.SavingServer(**asdict(each)) for each in self._saving_servers()],
             dates=secrets_pb2.SecretDates(**asdict(record.dates)) if record else None,

@@ -36,7 +36,7 @@ def run_gossip_key(arguments: Sequence[str]) -> None:
         "rotate gossip-key",
         """
         Replaces the gossip key while the cluster runs, and waits until all living nodes have forgotten the old one. A node that is off
-        gets the new key when it returns.
+        gets the new key when it returns. A client that does not follow within about a minute is treated as off, and is named.
 
         The change goes on if this command ends. It needs a secure cluster.
         """,
@@ -50,7 +50,8 @@ def run_authority(arguments: Sequence[str]) -> None:
         "rotate authority",
         """
         Replaces the authority and the certificates of all nodes while the cluster runs, and waits until no living node trusts the old
-        authority. A node that is off follows when it returns. Invitations stay valid for six changes.
+        authority. A node that is off follows when it returns. A client that does not follow within about a minute is treated as off,
+        and is named. Invitations stay valid for six changes.
 
         The change goes on if this command ends. It needs a secure cluster.
         """,
@@ -92,6 +93,8 @@ def run_status(arguments: Sequence[str]) -> None:
             print_line(f"{name}: no step is left. {_waiting(status, what)}")
         else:
             print_line(f"{name}: no change is under way.")
+    if advice := skipped_advice(status.get("SkippedClients", ())):
+        print_line(advice)
     print_line(f"Fingerprint of the authority: {status['Fingerprint']}")
     if backups := status.get("Backups"):
         own = _names([each["Node"] for each in backups["Servers"] if each["OwnKey"]])
@@ -103,7 +106,8 @@ def run_status(arguments: Sequence[str]) -> None:
 
 
 def change(api: Api, what: Secret) -> None:
-    """Begins the change, or goes on with the one under way. Prints the progress, and returns when it is over."""
+    """Begins the change, or goes on with the one under way. Prints the progress, and returns when it is over. The leader limits the wait
+    for each client."""
     name = what.replace("-", " ")
     if what == "authority" and _status(api)["Authority"]["Step"] == 1:
         complain("Following the change under way. A server that was removed since it began has the new key: then repeat this command.")
@@ -113,6 +117,8 @@ def change(api: Api, what: Secret) -> None:
     except (KeyboardInterrupt, Unavailable, Refused):
         complain(_GOES_ON)
         raise
+    if advice := skipped_advice(status.get("SkippedClients", ())):
+        complain(f"Warning: {advice}")
     if older := _names(status["OlderClients"]):
         risk = (
             "tell their keys to anybody who has the old one" if what == "gossip-key" else "trust the old authority until they renew again"
@@ -120,6 +126,17 @@ def change(api: Api, what: Secret) -> None:
         complain(f"Warning: clients of version 0.3 {risk}. Upgrade {older}{', then repeat this change' if what == 'gossip-key' else ''}.")
     print_line(
         f"Changed the {name} on {status['Nodes']:,} node{'' if status['Nodes'] == 1 else 's'}. Nodes that are off follow when they return."
+    )
+
+
+def skipped_advice(names: Sequence[str]) -> str:
+    """What the clients need that the leader treats as off; empty without any."""
+    if not names:
+        return ""
+    return (
+        f"Treated as off, for not taking the new secrets in time: {_names(names)}. Such a client is cut off until it has them. It must "
+        "reach the admission port (8303) of a server, and be able to write its data folder; its log says what fails. It then returns by "
+        "itself." + (" rostra rotate status -format=json names all." if len(names) > MOST_NAMES else "")
     )
 
 

@@ -29,6 +29,11 @@ T = TypeVar("T")
 STATE_FILE: Final = "rotation.json"
 PATIENCE_S: Final = 20.0
 """For a request that fails during an election, which the removal of a leader causes."""
+ETCD_STEPS: Final = """Revoke the login for etcd first:
+  1. Give the servers a new password, or a client certificate with another name, and run rostra reload on each.
+  2. Revoke the old login. For a certificate, delete the user with its name; if etcd has no users, replace its CA for clients.
+  3. Restart each member of etcd, one at a time. Until then, a watch that the thief has left open gets every new secret.
+Then add -etcd-login-revoked"""
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -59,7 +64,12 @@ def run(arguments: Sequence[str]) -> int:
         file.unlink()
     print_line(f"Done. Load the new token: . {shlex.quote(str((folder.path / 'admin.env').absolute()))}")
     _print_what_is_left(progress)
-    servers = folder.api.get(rotate.PATH, "reading the state of the secrets", dict).get("Backups", {}).get("Servers", ())
+    if seen["Engine"]:
+        print_line("  - If a member of etcd was not restarted after the old login was revoked: restart it, and repeat this command.")
+    status = folder.api.get(rotate.PATH, "reading the state of the secrets", dict)
+    if advice := rotate.skipped_advice(status.get("SkippedClients", ())):
+        print_line(f"  - {advice}")
+    servers = status.get("Backups", {}).get("Servers", ())
     return exits.OK if is_saved or not any(each["Saves"] for each in servers) else exits.FAILED
 
 
@@ -72,6 +82,7 @@ def _parse(arguments: Sequence[str]) -> Namespace:
         CA and the gossip key, writes the new files into the folder DIR, and waits for a backup.
 
         Run it at the agent of a server that you keep. It shows its plan and asks first. If it is interrupted, run it again.
+        A client that does not follow within about a minute is treated as off, and is named.
         It uses the token in DIR/admin.env, or a management token that you give.
         """,
         arguments="DIR",
@@ -81,7 +92,7 @@ def _parse(arguments: Sequence[str]) -> Namespace:
     parser.values("stolen", "A node to remove. Several have commas between them.", metavar="name")
     parser.values("keep", "All your servers, clients and replicas, also if off, or @FILE. Every other node is removed.", metavar="names")
     parser.values("keep-auth-method", "With -yes, an auth method of yours whose logins can read secrets.", metavar="name")
-    parser.switch("etcd-login-revoked", "Confirm that the servers have a new login for etcd, and that the old one is revoked.")
+    parser.switch("etcd-login-revoked", "Confirm that the old login for etcd is revoked, and that each member of etcd was restarted since.")
     parser.switch("yes", "Do not ask. It needs -keep.")
     options = parser.parse(arguments)
     if options.yes and not options.keep:
@@ -124,7 +135,11 @@ def _confirm(options: Namespace, progress: Progress, seen: Seen) -> None:
     if not seen["BackupKey"] and progress.backup_key is None:
         complain("Warning: backups are not sealed. First revoke the thief's access to their place, or they reveal the new secrets.")
     if seen["Engine"] and not options.etcd_login_revoked:
-        raise Conflict("Nothing was changed. Revoke the login for etcd, give the servers a new one, and then add -etcd-login-revoked")
+        raise Conflict(f"Nothing was changed. {ETCD_STEPS}")
+    if seen["Engine"]:
+        complain(
+            "Warning: each member of etcd must have been restarted after the old login was revoked, or an open watch gets the secrets."
+        )
     if options.yes:
         named = _names(options.keep_auth_method)
         if method := next((each["Name"] for each in staying if each["Kind"] not in NODES and each["Name"].lower() not in named), None):

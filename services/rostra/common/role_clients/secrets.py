@@ -37,6 +37,11 @@ class Follower(Struct, frozen=True):
     has_authority: bool = False
     renews_ns: int = 0
 
+    @property
+    def has_all(self) -> bool:
+        """Whether it has taken the present step of both changes."""
+        return self.has_keys and self.has_authority
+
 
 class SavingServer(Struct, frozen=True, kw_only=True):
     """A living server and its backups. The fields are described in secrets.proto."""
@@ -71,6 +76,7 @@ class SecretsStatus(Struct, frozen=True):
     backup_key: str | None = None
     saving_servers: tuple[SavingServer, ...] = ()
     dates: SecretDates = SecretDates()
+    skipped_clients: tuple[Follower, ...] = ()
 
     def __repr__(self) -> str:
         return f"SecretsStatus(epoch={self.epoch})"
@@ -145,7 +151,6 @@ class SecretsClient(ServerClient):
 
 
 def _status(message: secrets_pb2.SecretsStatus) -> SecretsStatus:
-    followers = tuple(Follower(*(getattr(each, name) for name in Follower.__struct_fields__)) for each in message.followers)
     servers = (SavingServer(**{name: getattr(each, name) for name in SavingServer.__struct_fields__}) for each in message.saving_servers)
     return SecretsStatus(
         epoch=message.epoch,
@@ -154,8 +159,13 @@ def _status(message: secrets_pb2.SecretsStatus) -> SecretsStatus:
         gossip_step=message.gossip_step,
         authority=message.authority,
         authority_step=message.authority_step,
-        followers=followers,
+        followers=tuple(map(_follower, message.followers)),
         backup_key=message.backup_key if message.HasField("backup_key") else None,
         saving_servers=tuple(servers),
         dates=dates_from_proto(message.dates),
+        skipped_clients=tuple(map(_follower, message.skipped_clients)),
     )
+
+
+def _follower(message: secrets_pb2.SecretsFollower) -> Follower:
+    return Follower(*(getattr(message, name) for name in Follower.__struct_fields__))

@@ -79,8 +79,8 @@ class DatesRecord(Struct, rename="pascal"):
 
 
 class SecretsRecord(Struct, rename="pascal"):
-    """``fingerprint`` is the SHA-256 of the present authority. ``older_clients`` are the living ones of version 0.3. A leader
-    of version 0.4 reports no ``backups``."""
+    """``fingerprint`` is the SHA-256 of the present authority. ``older_clients`` are the living ones of version 0.3.
+    ``skipped_clients`` did not take a step in time, and count as off. A leader of version 0.4 reports no ``backups``."""
 
     epoch: int
     fingerprint: str
@@ -89,6 +89,7 @@ class SecretsRecord(Struct, rename="pascal"):
     gossip_key: ChangeRecord
     authority: ChangeRecord
     dates: DatesRecord
+    skipped_clients: Sequence[str]
     backups: BackupsRecord | UnsetType = UNSET
 
 
@@ -190,7 +191,9 @@ class SecretsEndpoints(Subject):
         fingerprint = fingerprint_of(status.authority).hex()
         backups = UNSET if status.backup_key is None else BackupsRecord(status.backup_key, [*map(_saving, status.saving_servers)])
         dates = DatesRecord(*map(_date, astuple(status.dates)))
-        return self._json(request, SecretsRecord(status.epoch, fingerprint, len(followers), older, keys, authority, dates, backups))
+        skipped = [each.name for each in status.skipped_clients]
+        record = SecretsRecord(status.epoch, fingerprint, len(followers), older, keys, authority, dates, skipped, backups)
+        return self._json(request, record)
 
     async def _too_old(self) -> str:
         """The server has not judged the token, so only this agent's rules decide which names it may see."""

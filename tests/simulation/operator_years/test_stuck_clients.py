@@ -1,0 +1,70 @@
+"""A change of secrets ends although a client does not follow, in a cluster with a virtual clock."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+
+import pytest
+
+from rostra.agent.admission.keys import NodeKeys
+from rostra.common.admission.folder import AdmissionFolder
+
+from .site import MACHINE, Site
+from .years import Years
+
+SKIPPED = "Treated as off, for not taking the new secrets in time: c1."
+
+
+def fail_on(patch, machine, owner, name, error):
+    real = getattr(owner, name)
+
+    def failing(*arguments, **keywords):
+        if MACHINE.get() is machine:
+            raise OSError(error, "planted")
+        return real(*arguments, **keywords)
+
+    patch.setattr(owner, name, failing)
+
+
+def full_disk(patch, machine):
+    fail_on(patch, machine, NodeKeys, "keep_answer", errno.ENOSPC)
+
+
+def closed_port(patch, machine):
+    fail_on(patch, machine, asyncio, "open_connection", errno.ECONNREFUSED)
+
+
+def old_epoch(patch, machine):
+    """It takes the secrets, but never gets as far as noting their epoch."""
+    fail_on(patch, machine, AdmissionFolder, "write_papers", errno.EIO)
+
+
+@pytest.mark.parametrize(
+    ("fault", "command"),
+    [
+        (full_disk, ("all", "-keep=s1,c1,c2", "-yes")),
+        pytest.param(closed_port, ("all", "-keep=s1,c1,c2", "-yes"), marks=pytest.mark.long),
+        pytest.param(old_epoch, ("all", "-keep=s1,c1,c2", "-yes"), marks=pytest.mark.long),
+        pytest.param(closed_port, ("authority",), marks=pytest.mark.long),
+        pytest.param(closed_port, ("gossip-key",), marks=pytest.mark.long),
+    ],
+)
+def test_a_rotation_waits_once_for_a_stuck_client_and_names_it_and_the_client_returns_when_it_is_mended(fault, command):
+    with Site() as site:
+        years = Years(site)
+        for each in ("begin 1", "admit c2"):
+            years.do(each)
+        before, began = years._leader.state.access.heritage, site.clock.time()
+        with pytest.MonkeyPatch.context() as patch:
+            fault(patch, years.machines["c1"])
+            said = years._rostra("rotate", *command, *([years.secrets] if command[0] == "all" else []))
+            assert 60 < site.clock.time() - began < 100
+            after = years._leader.state.access.heritage
+            assert (before.authority in after.trusted) == (command[0] == "gossip-key")
+            assert (before.gossip_keys[0] in after.gossip_keys) == (command[0] == "authority")
+            assert command[0] != "all" or SKIPPED in said
+            site.sleep(30)
+            assert SKIPPED in years._rostra("rotate", "status")
+        years.finish()
+        assert "Treated as off" not in years._rostra("rotate", "status")
