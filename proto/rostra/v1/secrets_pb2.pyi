@@ -195,6 +195,7 @@ class SecretsStatus(_message.Message):
     BACKUP_KEY_FIELD_NUMBER: _builtins.int
     SAVING_SERVERS_FIELD_NUMBER: _builtins.int
     DATES_FIELD_NUMBER: _builtins.int
+    SKIPPED_CLIENTS_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """Counts the steps. 0: the log has no secrets, and only refusal is set."""
     refusal: _builtins.str
@@ -223,6 +224,12 @@ class SecretsStatus(_message.Message):
     def dates(self) -> Global___SecretDates:
         """Absent if the leader has version 0.4."""
 
+    @_builtins.property
+    def skipped_clients(self) -> _containers.RepeatedCompositeFieldContainer[Global___SecretsFollower]:
+        """The clients that did not take a step in time, in order of name. Changes treat them as off until they report, so they are not among
+        the followers. A new leader begins with none.
+        """
+
     def __init__(
         self,
         *,
@@ -236,10 +243,11 @@ class SecretsStatus(_message.Message):
         backup_key: _builtins.str | None = ...,
         saving_servers: _abc.Iterable[Global___SavingServer] | None = ...,
         dates: Global___SecretDates | None = ...,
+        skipped_clients: _abc.Iterable[Global___SecretsFollower] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_backup_key", b"_backup_key", "backup_key", b"backup_key", "dates", b"dates"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_key", b"_backup_key", "authority", b"authority", "authority_step", b"authority_step", "backup_key", b"backup_key", "dates", b"dates", "epoch", b"epoch", "followers", b"followers", "gossip_keys", b"gossip_keys", "gossip_step", b"gossip_step", "refusal", b"refusal", "saving_servers", b"saving_servers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_backup_key", b"_backup_key", "authority", b"authority", "authority_step", b"authority_step", "backup_key", b"backup_key", "dates", b"dates", "epoch", b"epoch", "followers", b"followers", "gossip_keys", b"gossip_keys", "gossip_step", b"gossip_step", "refusal", b"refusal", "saving_servers", b"saving_servers", "skipped_clients", b"skipped_clients"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__backup_key: _TypeAlias = _typing.Literal["backup_key"]  # noqa: Y015
     _WhichOneofArgType__backup_key: _TypeAlias = _typing.Literal["_backup_key", b"_backup_key"]  # noqa: Y015
