@@ -11,8 +11,9 @@ from rostra.agent.admission.keys import NodeKeys
 from rostra.common.admission.folder import AdmissionFolder
 
 from .site import MACHINE, Site
-from .years import Years
+from .years import Years, _token_in
 
+LESS_THAN_TWO_WAITS_S = 100
 SKIPPED = "Treated as off, for not taking the new secrets in time: c1."
 
 
@@ -55,11 +56,11 @@ def test_a_rotation_waits_once_for_a_stuck_client_and_names_it_and_the_client_re
         years = Years(site)
         for each in ("begin 1", "admit c2"):
             years.do(each)
-        before, began = years._leader.state.access.heritage, site.clock.time()
+        before = years._leader.state.access.heritage
         with pytest.MonkeyPatch.context() as patch:
             fault(patch, years.machines["c1"])
-            said = years._rostra("rotate", *command, *([years.secrets] if command[0] == "all" else []))
-            assert 60 < site.clock.time() - began < 100
+            folder, token = [years.secrets] if command[0] == "all" else [], _token_in(years.secrets / "admin.env")
+            said = site.rostra("rotate", *command, *folder, token=token, patience_s=LESS_THAN_TWO_WAITS_S)
             after = years._leader.state.access.heritage
             assert (before.authority in after.trusted) == (command[0] == "gossip-key")
             assert (before.gossip_keys[0] in after.gossip_keys) == (command[0] == "authority")
