@@ -23,6 +23,7 @@ Single modules:
 ``http_exchange``   an HTTP request and its response, for checks and logins
 ``http_route``      its way to a provider or to Kubernetes; ``proxies`` chooses the proxy
 ``durable``         writes files that survive a power failure; ``locks`` locks their folder
+``lmdb_check``      finds damage in an LMDB file, in a child process
 ``disk_threads``    threads for work on files; ``late_writes`` keeps the last write of each file for them
 ``memory_files``    files for secrets, which are in no folder
 ``shared_folder``   where rostra's files are in a data folder of Consul

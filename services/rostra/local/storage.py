@@ -5,6 +5,8 @@ registrations there are. A record is a Protobuf message of the public contract, 
 Its key is a hash, because LMDB limits keys to 511 bytes and an ID may be longer. The record ``version`` has the version of the format. An
 acknowledged change is durable.
 
+A new file gets its name only when it is complete. So an empty file is damage, and never the trace of a crash.
+
 Disk errors are handled as in ``rostra.consensus.storage.lmdb_store``. If the disk is full, the change is refused, and the next one is
 tried. After any other failed write or fsync, every change is refused until a restart, because the kernel may have dropped pages without a
 further error (fsyncgate, 2018).
@@ -14,6 +16,7 @@ from __future__ import annotations
 
 import errno
 import hashlib
+import logging
 import os
 from collections.abc import Mapping
 from pathlib import Path
@@ -22,13 +25,16 @@ from typing import Final
 import lmdb
 from google.protobuf.message import DecodeError
 
-from rostra.common.durable import make_folder, sync_folder
+from rostra.common.durable import changing_folder, make_folder
+from rostra.common.lmdb_check import DAMAGE, check_table
 from rostra.common.model.catalog import Check, Service
 from rostra.common.model.proto import check_from_proto, check_to_proto, service_from_proto, service_to_proto
 from rostra.common.model.topics import SEPARATOR, node_check_key, node_service_key
 from rostra.errors import RostraError
 from rostra.local.records import Registered
 from rostra.v1 import catalog_pb2, local_pb2
+
+log = logging.getLogger("rostra.local")
 
 VERSION: Final = b"1"
 MAP_SIZE: Final = 1 << 30
@@ -62,8 +68,11 @@ class LocalStore:
             return {}
         try:
             make_folder(self._path.parent)
+            if self._path.exists():
+                _check(self._path)
+            else:
+                _create(self._path)
             self._environment = lmdb.open(str(self._path), subdir=False, map_size=MAP_SIZE, mode=0o600)
-            sync_folder(self._path.parent)
             with self._environment.begin(write=True) as transaction:
                 version = transaction.get(b"version")
                 if version is None:
@@ -71,7 +80,7 @@ class LocalStore:
                 elif version != VERSION:
                     raise RostraError(f"{self._path}: this version of rostra cannot read format version {version!r}")
                 records = [_read(key, value) for key, value in transaction.cursor() if key != b"version"]
-        except (lmdb.InvalidError, lmdb.CorruptedError, lmdb.PageNotFoundError, DecodeError) as error:
+        except (*DAMAGE, DecodeError) as error:
             raise RostraError(f"{self._path}: cannot be read: {error}. {_DAMAGED}") from error
         except (OSError, lmdb.Error, ValueError) as error:
             raise RostraError(f"{self._path}: cannot be read: {error}") from error
@@ -107,6 +116,26 @@ class LocalStore:
         if self._environment is not None:
             self._environment.close()
             self._environment = None
+
+
+def _check(path: Path) -> None:
+    found = check_table(path)
+    if found.damage:
+        raise RostraError(f"{path}: cannot be read: {found.damage}. {_DAMAGED}")
+    if found.interruption:
+        log.warning("the check of the registrations was ended before its end", extra={"file": path, "reason": found.interruption})
+
+
+def _create(path: Path) -> None:
+    scratch = path.with_name(f"{path.name}.new")
+    scratch.unlink(missing_ok=True)
+    with (
+        lmdb.open(str(scratch), subdir=False, map_size=MAP_SIZE, mode=0o600, lock=False) as environment,
+        environment.begin(write=True) as transaction,
+    ):
+        transaction.put(b"version", VERSION)
+    with changing_folder(path.parent):
+        scratch.replace(path)
 
 
 def _stored(key: str) -> bytes:

@@ -11,6 +11,7 @@ from pathlib import Path
 import lmdb
 import pytest
 
+from rostra.common.lmdb_check import extent_of
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service, ServiceAddress, Weights
 from rostra.common.model.proto import service_from_proto
 from rostra.common.model.topics import node_check_key, node_service_key
@@ -18,6 +19,7 @@ from rostra.errors import RostraError
 from rostra.local.records import Registered
 from rostra.local.storage import LocalStore
 from rostra.v1 import catalog_pb2
+from tests.support.sizes import sized
 
 WEB = Registered(
     Service(
@@ -152,3 +154,52 @@ def test_a_file_of_zeros_names_the_way_out_and_the_loss(tmp_path: Path) -> None:
     file.unlink()
     assert store.open() == {}
     store.close()
+
+
+def test_a_file_that_is_cut_anywhere_is_refused_or_loses_nothing(store: LocalStore, tmp_path: Path) -> None:
+    records = {node_service_key(name): Registered(Service(name, name, meta={"k": "v" * 5000})) for name in "abc"}
+    for key, record in records.items():
+        store.write({key: record})
+    store.close()
+    file = tmp_path / "local" / "registrations.mdb"
+    content, refusals = file.read_bytes(), []
+    for size in (0, 100, *range(4096, len(content), sized(3 * 4096, full=2048)), len(content) - 4096, len(content) - 100):
+        file.write_bytes(content[:size])
+        try:
+            assert store.open() == records
+            store.write(RECORDS)
+        except RostraError as error:
+            refusals.append(str(error))
+        store.close()
+    assert all(each.startswith(str(file)) and "Delete it" in each for each in refusals)
+    assert any("SIGBUS" in each for each in refusals)
+
+
+def test_a_sound_file_may_be_shorter_than_its_head_says(tmp_path: Path) -> None:
+    """LMDB never writes pages that a transaction took and gave back."""
+    store, file = LocalStore(tmp_path / "local"), tmp_path / "local" / "registrations.mdb"
+    store.open()
+    store.write(RECORDS)
+    store.close()
+    with lmdb.open(str(file), subdir=False) as environment:
+        for _ in range(4):  # LMDB gives pages back only when it has a list of free ones
+            with environment.begin(write=True) as transaction:
+                transaction.put(b"version", b"1")
+        with environment.begin(write=True) as transaction:
+            transaction.put(b"large", bytes(100_000))
+            transaction.delete(b"large")
+    assert extent_of(file).size < extent_of(file).announced
+    assert again(tmp_path) == RECORDS
+
+
+@pytest.mark.parametrize("content", [b"", bytes(8192)], ids=["empty", "zeros"])
+def test_a_crash_while_the_file_is_created_is_no_damage(tmp_path: Path, content: bytes) -> None:
+    (tmp_path / "local").mkdir()
+    (tmp_path / "local" / "registrations.mdb.new").write_bytes(content)
+    assert again(tmp_path) == {}
+
+
+def test_a_file_without_a_first_write_is_no_damage(tmp_path: Path) -> None:
+    (tmp_path / "local").mkdir()
+    lmdb.open(str(tmp_path / "local" / "registrations.mdb"), subdir=False).close()
+    assert again(tmp_path) == {}

@@ -1,10 +1,6 @@
 """Checks a log store before it is used: ``python -m rostra.consensus.storage.check FOLDER``.
 
-The check runs in a child process. LMDB maps its file into memory, so a damaged page or a truncated file can end the process that reads it
-with a signal. The server must report why it does not start, so the parent explains how the child ended.
-
-Only an error that the child reports, or a signal that a bad page causes, counts as damage. If anything else ended the check (a person, or
-the kernel because of too little memory), the server logs a warning and continues.
+The check runs in a child process, for the reasons in ``rostra.common.lmdb_check``.
 
 The child first checks the length of the file and the data that a start reads, and reports that the log can be opened. Then it reads the
 snapshot that the log names, and every page and value of the log. For a small log, the server waits for all of this. For a large one
@@ -17,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import signal
 import struct
 import subprocess
 import sys
@@ -25,9 +20,12 @@ from pathlib import Path
 from typing import Final
 
 import lmdb
+import msgspec
 
+from rostra.common.lmdb_check import DAMAGE, EXIT_DAMAGED, extent_of, finding_of, start_check
+from rostra.consensus.core.configuration import decode_configuration
 from rostra.consensus.storage.disk_store import JOURNAL_FILE
-from rostra.consensus.storage.lmdb_store import DAMAGE, LOG_FILE, LmdbStore
+from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.snapshots import FileSnapshots
 from rostra.consensus.storage.storage import StorageDamaged
 from rostra.errors import RostraError
@@ -39,9 +37,9 @@ WALKED_FIRST_BYTES: Final = 16 * 1024 * 1024
 OPENED: Final = "opened"
 SNAPSHOTS: Final = "snapshots"
 """The folder of the snapshots, beside the log."""
-EXIT_DAMAGED: Final = 3
-SIGNALS_OF_DAMAGE: Final = frozenset({signal.SIGBUS, signal.SIGSEGV, signal.SIGABRT, signal.SIGFPE, signal.SIGILL})
-"""The signals that can end a process that reads a bad page."""
+PROMISE: Final = "bootstrap-promise"
+HEAD_BYTES: Final = 2 * 64 * 1024
+"""The most that LMDB writes when it creates a file: two pages."""
 
 
 class StoreCheck:
@@ -55,16 +53,15 @@ class StoreCheck:
     def before_start(self) -> None:
         """Returns if the store can be opened, or if there is none yet. Otherwise raises ``StorageDamaged`` with the reason."""
         path = self._folder / LOG_FILE
+        _check_promise(self._folder)
+        if _is_lost_head(self._folder):
+            path.unlink()
         if not path.exists() or not path.stat().st_size:
             if later := _made_after_the_log(self._folder):
                 state = "empty" if path.exists() else "missing"
                 raise refusal(self._folder, f"{path} is {state}, but {later[0]} shows that this server had a log")
             return
-        command = [sys.executable, "-P", "-m", "rostra.consensus.storage.check", str(self._folder)]
-        # The child gets its own session: otherwise Ctrl-C in a terminal would also end the child.
-        self._child = subprocess.Popen(  # noqa: S603
-            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True
-        )
+        self._child = start_check("rostra.consensus.storage.check", self._folder)
         assert self._child.stdout is not None
         opened = self._child.stdout.readline().strip() == OPENED
         if not opened or path.stat().st_size <= WALKED_FIRST_BYTES:
@@ -83,16 +80,11 @@ class StoreCheck:
     def _conclude(self) -> None:
         if self._child is None or self._child.returncode is not None:
             return
-        _, errors = self._child.communicate()
-        code = self._child.wait()
-        reason = errors.strip().rpartition("\n")[2]
-        if code == EXIT_DAMAGED:
-            raise refusal(self._folder, reason)
-        if -code in SIGNALS_OF_DAMAGE:
-            raise refusal(self._folder, f"it is damaged: the process that checked it was ended by {signal.Signals(-code).name}")
-        if code and not self._is_stopped:
-            reason = signal.Signals(-code).name if code < 0 else reason
-            log.warning("the check of the log was ended before its end", extra={"folder": self._folder, "reason": reason})
+        found = finding_of(self._child)
+        if found.damage:
+            raise refusal(self._folder, found.damage)
+        if found.interruption and not self._is_stopped:
+            log.warning("the check of the log was ended before its end", extra={"folder": self._folder, "reason": found.interruption})
 
 
 def refusal(folder: Path, reason: str) -> StorageDamaged:
@@ -129,6 +121,26 @@ def _made_after_the_log(folder: Path) -> list[Path]:
     return [path for path in (folder / JOURNAL_FILE, folder / SNAPSHOTS) if path.exists()]
 
 
+def _check_promise(folder: Path) -> None:
+    """The promise keeps a server without a log from beginning two clusters."""
+    path = folder / PROMISE
+    try:
+        decode_configuration(path.read_bytes())
+    except FileNotFoundError:
+        return
+    except (msgspec.MsgspecError, ValueError):
+        raise StorageDamaged(
+            f"{path} is damaged. If this server has been a member of its cluster, delete the file: nothing is lost. If the cluster has "
+            f"never had a leader, move the folder {folder} away on each server, and start all again"
+        ) from None
+
+
+def _is_lost_head(folder: Path) -> bool:
+    """Whether a power cut in the first start has left the length of the new file, but not its content."""
+    path = folder / LOG_FILE
+    return not _made_after_the_log(folder) and path.exists() and path.stat().st_size <= HEAD_BYTES and not any(path.read_bytes())
+
+
 def _is_unused(folder: Path) -> bool:
     """Whether a first start ended after it created the file and before it wrote to it."""
     path = folder / LOG_FILE
@@ -145,10 +157,9 @@ def _is_unused(folder: Path) -> bool:
 
 def _check_length(path: Path) -> None:
     """Raises ``StorageDamaged`` for a truncated file. Called before any page beyond the first two is read."""
-    with lmdb.open(str(path), subdir=False, readonly=True, lock=False, max_dbs=4) as environment:
-        pages, page_size = environment.info()["last_pgno"] + 1, environment.stat()["psize"]
-    if os.stat(path).st_size < pages * page_size:
-        raise StorageDamaged(f"{path} is cut short: {os.stat(path).st_size} bytes of {pages * page_size}")
+    extent = extent_of(path)
+    if extent.size < extent.announced:
+        raise StorageDamaged(f"{path} is {extent}")
 
 
 def main() -> None:

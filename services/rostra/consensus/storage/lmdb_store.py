@@ -35,6 +35,7 @@ import lmdb
 import msgspec
 
 from rostra.common.durable import make_folder, sync_folder
+from rostra.common.lmdb_check import DAMAGE
 from rostra.common.locks import Taken, lock_file
 from rostra.consensus.core.model import Entry, EntryKind, HardState, Recovered, SnapshotMeta, Write
 from rostra.consensus.storage.lmdb_file import SPARE_BYTES, LmdbFile, remove_copies
@@ -53,9 +54,6 @@ DELETIONS_PER_TRANSACTION = 4096
 DELETED_BYTES_PER_TRANSACTION = 16 * 1024**2
 """Compacted entries are removed in slices, since their space is not needed at once: so much, and twice as much as is new."""
 DELETIONS_PER_STEP = 32
-
-DAMAGE = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError, lmdb.NotFoundError)
-"""LMDB's errors that mean a damaged file. The others are problems of the machine: memory, locks, permissions."""
 
 _META_KEYS = frozenset({b"format_version", b"store_id", b"base", b"hard_state", b"snapshot", b"journal"})
 _KEY = struct.Struct(">Q")

@@ -108,12 +108,14 @@ async def test_a_server_goes_on_when_the_check_beside_it_is_killed(
     assert [vars(record)["reason"] for record in caplog.records] == ["SIGKILL"]
 
 
-@pytest.mark.parametrize("content", ["nothing", "no tables"])
+@pytest.mark.parametrize("content", ["nothing", "zeros", "no tables"])
 def test_a_first_start_that_was_ended_before_it_wrote_is_no_damage(tmp_path: Path, content: str) -> None:
     folder = tmp_path / "raft"
     folder.mkdir()
     if content == "nothing":
         (folder / LOG_FILE).touch()
+    elif content == "zeros":
+        (folder / LOG_FILE).write_bytes(bytes(8192))
     else:
         lmdb.open(str(folder / LOG_FILE), subdir=False, max_dbs=4).close()
     StoreCheck(folder).before_start()

@@ -1,0 +1,116 @@
+"""Checks an LMDB file in a child process, before the agent uses it.
+
+LMDB maps its file into memory, so a damaged page or a truncated file can end the process that reads it with a signal. The agent must report
+why it does not start, so the parent explains how the child ended.
+
+Only an error that the child reports, or a signal that a bad page causes, counts as damage. If anything else ended the check (a person, or
+the kernel because of too little memory), the agent logs a warning and continues.
+
+``python -m rostra.common.lmdb_check FILE`` reads a file that has one table. The log of consensus has a child of its own.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import lmdb
+
+EXIT_DAMAGED: Final = 3
+SIGNALS_OF_DAMAGE: Final = frozenset({signal.SIGBUS, signal.SIGSEGV, signal.SIGABRT, signal.SIGFPE, signal.SIGILL})
+"""The signals that can end a process that reads a bad page."""
+DAMAGE: Final = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError, lmdb.NotFoundError)
+"""LMDB's errors that mean a damaged file. The others are problems of the machine: memory, locks, permissions."""
+
+
+class Finding(NamedTuple):
+    """How a check has ended. Both texts are empty if the file is whole."""
+
+    damage: str = ""
+    interruption: str = ""
+    """Why the check has no result."""
+
+
+class Extent(NamedTuple):
+    """The length of a file in bytes, and the length that its head announces."""
+
+    size: int
+    announced: int
+    page_size: int
+
+    def __str__(self) -> str:
+        return f"cut short: {self.size} bytes of {self.announced}"
+
+
+def start_check(module: str, path: Path) -> subprocess.Popen[str]:
+    """Runs the module as a child. It reports damage with one line on standard error and ``EXIT_DAMAGED``."""
+    command = [sys.executable, "-P", "-m", module, str(path)]
+    # The child gets its own session: otherwise Ctrl-C in a terminal would also end the child.
+    return subprocess.Popen(  # noqa: S603
+        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True
+    )
+
+
+def finding_of(child: subprocess.Popen[str]) -> Finding:
+    """Waits for the end of the child."""
+    _, errors = child.communicate()
+    code = child.wait()
+    reason = errors.strip().rpartition("\n")[2]
+    if code == EXIT_DAMAGED:
+        return Finding(damage=reason)
+    if -code in SIGNALS_OF_DAMAGE:
+        return Finding(damage=f"it is damaged: the process that checked it was ended by {signal.Signals(-code).name}")
+    if code:
+        return Finding(interruption=signal.Signals(-code).name if code < 0 else reason or f"exit code {code}")
+    return Finding()
+
+
+def check_table(path: Path) -> Finding:
+    """Has a child read all of a file that has one table. An empty file is damaged, although LMDB would take it for a new one."""
+    if not path.stat().st_size:
+        return Finding(damage="it is empty")
+    return finding_of(start_check("rostra.common.lmdb_check", path))
+
+
+def extent_of(path: Path) -> Extent:
+    """Reads no page beyond the first two."""
+    with lmdb.open(str(path), subdir=False, readonly=True, lock=False, max_dbs=4) as environment:
+        pages, page_size = environment.info()["last_pgno"] + 1, environment.stat()["psize"]
+    return Extent(os.stat(path).st_size, pages * page_size, page_size)
+
+
+def _damage_of_table(path: Path) -> str:
+    """LMDB counts pages at the end that a transaction took and gave back, but never writes them. So whole pages may be missing from a
+    sound file, and only reading shows whether they were in use."""
+    extent = extent_of(path)
+    if extent.size < extent.announced and extent.size % extent.page_size:
+        return f"it is {extent}"
+    with lmdb.open(str(path), subdir=False, readonly=True, lock=False) as environment:
+        with environment.begin() as transaction:
+            count = sum(1 for _ in transaction.cursor())
+        if count != environment.stat()["entries"]:
+            return f"it has {count} of {environment.stat()['entries']} records"
+        with open(os.devnull, "wb") as nowhere:  # a copy also reads the list of free pages, which the next write needs
+            environment.copyfd(nowhere.fileno(), compact=True)
+    return ""
+
+
+def main() -> None:
+    """Runs the check in the child process."""
+    try:
+        damage = _damage_of_table(Path(sys.argv[1]))
+    except (*DAMAGE, lmdb.IncompatibleError) as error:  # the second: the copy misses pages
+        damage = str(error).removeprefix(f"{sys.argv[1]}: ")
+    except (OSError, lmdb.Error) as error:  # a problem of the machine: opening the file reports it again
+        sys.exit(str(error))
+    if damage:
+        print(damage, file=sys.stderr)
+        sys.exit(EXIT_DAMAGED)
+
+
+if __name__ == "__main__":
+    main()
