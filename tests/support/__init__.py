@@ -5,6 +5,7 @@
 ``sizes``          the usual and the full size of a test
 ``virtual_time``   clocks for event loops that take no real time
 ``work``           counts work, where a test would otherwise measure time
+``damage``         cuts a file short, empties it, or fills it with zeros
 ``ports``          free ports
 ``system``         what Linux knows about a process
 ``consul``         starts a real Consul

@@ -67,7 +67,11 @@ class DataFolder:
             try:
                 return str(uuid.UUID(text))
             except ValueError:
-                raise RostraError(f"{file}: {text!r} is not a UUID; restore it, or remove the file to become a new node") from None
+                shown = text.strip("\0")[:40]
+                raise RostraError(
+                    f"{file}: {shown!r} is not a UUID. Start once with -node-id set to the ID that rostra catalog nodes -detailed shows "
+                    "for this node, or remove the file to become a new node"
+                ) from None
         node_id = str(uuid.uuid4())
         self.keep_node_id(node_id)
         return node_id

@@ -150,8 +150,13 @@ def _read(file: Path) -> Mapping[str, str]:
         found = msgspec.json.decode(file.read_bytes(), type=dict[str, object])
     except FileNotFoundError:
         return {}
-    except (OSError, UnicodeDecodeError, msgspec.DecodeError) as error:
+    except OSError as error:
         raise RostraError(f"{file}: the stored tokens cannot be read: {error}") from None
+    except (UnicodeDecodeError, msgspec.DecodeError) as error:
+        raise RostraError(
+            f"{file}: the stored tokens cannot be read: {error}. Delete the file, start again, and set the tokens again with "
+            "rostra acl set-agent-token"
+        ) from None
     stored = {}
     for name in (*OLD_SLOTS, *SLOTS):
         secret = found.get(name, "")

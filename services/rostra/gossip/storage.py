@@ -1,12 +1,13 @@
 """The files of a pool: its keyring, and its known peers, to find the pool again after a restart.
 
-Files are replaced as a whole and atomically. An unreadable peers file is treated as missing. An unreadable keyring is an error, because
-without it this member would send unencrypted packets or could not communicate.
+Files are replaced as a whole and atomically. An unreadable peers file is treated as missing, with a warning. An unreadable keyring is an
+error, because without it this member would send unencrypted packets or could not communicate.
 """
 
 from __future__ import annotations
 
 import json
+import logging
 import threading
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,7 +19,13 @@ from rostra.common.durable import make_folder, replace_file
 from rostra.errors import BadRequest, ConfigError
 from rostra.gossip.wire.keyring import decode_key, encode_key
 
+_log = logging.getLogger("rostra.gossip")
+
 _FORMAT: Final = 1
+_NEW_KEYRING: Final = (
+    "Copy it from another agent. Or delete it, and start with -encrypt set to the key that the cluster uses now: without a key, this "
+    "agent would gossip unencrypted"
+)
 
 
 class KnownPeers(msgspec.Struct, frozen=True):
@@ -47,14 +54,18 @@ class PoolStorage:
 
     def __init__(self, folder: Path, pool: str, *, keeps_keys: bool = True) -> None:
         self._peers_file = folder / f"{pool}.peers"
-        self._keyring_file = folder / f"{pool}.keyring"
+        self.keyring_file = folder / f"{pool}.keyring"
         self._keeps_keys = keeps_keys
         self._writing = threading.Lock()  # peers are written in a thread, which may outlive the task that started it
 
     def load_peers(self) -> KnownPeers:
         try:
             content = msgspec.json.decode(self._peers_file.read_bytes(), type=_PeersFile)
-        except (OSError, msgspec.DecodeError):
+        except (FileNotFoundError, NotADirectoryError):
+            return KnownPeers()
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            advice = "if this agent does not find its cluster, run rostra join with the address of a member"
+            _log.warning("the known peers are lost", extra={"file": self._peers_file, "reason": error, "advice": advice})
             return KnownPeers()
         return content.peers if content.format == _FORMAT else KnownPeers()
 
@@ -67,20 +78,21 @@ class PoolStorage:
         if not self._keeps_keys:
             return ()
         try:
-            keys = tuple(decode_key(key) for key in json.loads(self._keyring_file.read_bytes()))
+            keys = tuple(decode_key(key) for key in json.loads(self.keyring_file.read_bytes()))
             if not keys:
                 raise BadRequest("it is empty")
         except FileNotFoundError:
             return ()
-        except (OSError, ValueError, TypeError, BadRequest) as error:
-            reason = error.strerror if isinstance(error, OSError) else error
-            raise ConfigError([f"the keyring {self._keyring_file} cannot be read: {reason}"]) from None
+        except OSError as error:
+            raise ConfigError([f"the keyring {self.keyring_file} cannot be read: {error.strerror}"]) from None
+        except (ValueError, TypeError, BadRequest) as error:
+            raise ConfigError([f"the keyring {self.keyring_file} cannot be read: {error}. {_NEW_KEYRING}"]) from None
         return keys
 
     def save_keys(self, keys: Sequence[bytes]) -> None:
         """Writes the keyring. The file is durable when this returns."""
         if self._keeps_keys:
-            _replace(self._keyring_file, json.dumps([encode_key(key) for key in keys]).encode())
+            _replace(self.keyring_file, json.dumps([encode_key(key) for key in keys]).encode())
 
 
 def _replace(path: Path, content: bytes) -> None:

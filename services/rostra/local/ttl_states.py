@@ -52,13 +52,15 @@ class TtlStates:
 
     def load(self, now: float) -> list[tuple[str, HealthStatus, str, float]]:
         """Returns check ID, status, output and remaining seconds of each state that has not expired at ``now`` (wall clock). Removes
-        expired and unreadable files."""
+        expired files, and with a warning unreadable ones."""
         found = []
         for path in sorted(self._folder.glob(f"*{SUFFIX}")) if self._folder is not None and self._folder.is_dir() else ():
             try:
                 state = msgspec.json.decode(path.read_bytes(), type=TtlState)
                 status = HealthStatus(state.status)
-            except (OSError, ValueError, msgspec.DecodeError):
+            except (OSError, ValueError, msgspec.DecodeError) as error:
+                advice = "none is needed: the check gets a new status with its next heartbeat or run"
+                log.warning("the stored status of a check is lost", extra={"file": path, "reason": error, "advice": advice})
                 path.unlink(missing_ok=True)
                 continue
             if state.expires <= now or state.boot != self._boot:

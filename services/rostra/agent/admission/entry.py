@@ -9,6 +9,8 @@ import logging
 import os
 import shlex
 import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -17,13 +19,14 @@ from msgspec.structs import replace
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import Admit, Answer
 from rostra.agent.admission.keys import NodeKeys, new_authority
+from rostra.agent.admission.mending import Mending, is_whole
 from rostra.agent.admission.newcomer import Newcomer, any_server
 from rostra.agent.admission.one_folder import has_catalogs_folder, only_writer, wait_for_files
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.config.admission import PIPE_IS_FOR_BACKUP, is_pipe
 from rostra.agent.folder import DataFolder
-from rostra.agent.tls.authority import certify, fingerprint, read_public_key
+from rostra.agent.tls.authority import certify, fingerprint, public_part, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.cluster_file import ClusterFile
 from rostra.common.admission.folder import Papers
@@ -31,7 +34,7 @@ from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.admission.node_key import token_of
 from rostra.common.durable import replace_file
 from rostra.common.listening import UNIX
-from rostra.common.model.access_rules import is_identity
+from rostra.common.model.access_rules import is_identity, is_uuid
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Heritage
 from rostra.common.shared_folder import is_in_consuls
@@ -56,24 +59,39 @@ async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environm
     settings, keys = loaded.settings, NodeKeys(loaded.settings, environment.date)
     admission, folder = settings.admission, keys.folder
     last = folder.papers if admission.is_on else folder.client_authorities if admission.issues else folder.certificate
+    mending = Mending(settings, keys, environment)
     if settings.roles.is_replica:
         await _join(settings, keys, read_invitation(admission.invite), environment)
-    elif not settings.writes_admission_files:
+        return
+    if not settings.writes_admission_files:
         await wait_for_files(settings, last)
-    elif not last.exists():
+        await mending.wait_for_writer()
+        await wait_for_files(settings, last)  # with auto_encrypt, the writer may begin anew
+        return
+    if last.exists() and mending.damaged():
+        with _locked(settings):
+            await mending.mend()
+    mending.check_admin_env()
+    if not last.exists():
         _refuse_used_folder(settings)
-        held = DataFolder(folder.data, settings.roles.run if admission.is_apart else ["gossip"])
-        try:
+        with _locked(settings) as held:
             if not last.exists():  # another process may have had the lock
                 await _first_start(loaded, keys, held, open_log, environment)
-        finally:
-            held.release()
     elif admission.is_on and not admission.is_apart:
         for pool in ("lan", "wan") if settings.server.enabled else ("lan",):
             keys.gossip_keys(pool)  # without them, gossip would run unencrypted
         if open_log is not None and (papers := folder.read_papers()) is not None:
             async with open_log(papers.datacenter) as reader:
                 await reader.check(papers)
+
+
+@contextmanager
+def _locked(settings: Settings) -> Iterator[DataFolder]:
+    held = DataFolder(Path(settings.server.data_dir), settings.roles.run if settings.admission.is_apart else ["gossip"])
+    try:
+        yield held
+    finally:
+        held.release()
 
 
 def new_heritage(domain: str) -> Heritage:
@@ -96,6 +114,9 @@ def _refuse_used_folder(settings: Settings) -> None:
 
 async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataFolder, open_log: OpenLog | None, environment: Environment) -> None:
     settings = loaded.settings
+    if keys.folder.key.exists() and not is_whole(keys.folder.key, public_part):
+        keys.folder.token.unlink(missing_ok=True)  # a server may have stored it with the lost key
+        keys.folder.key.unlink()
     if not settings.admission.is_on:
         _begin_auto_encrypt(settings, keys)
     elif not is_identity(settings.identity.node_name):
@@ -308,7 +329,7 @@ def _chosen_secret(settings: Settings, file: Path) -> str:
     """The secret for the token of this name. It is on disk before it is sent, so that a server recognises the node after a crash."""
     node = settings.identity.node_name
     name, _, secret = (file.read_text(errors="replace") if file.exists() else "").partition(" ")
-    if name != node:
+    if name != node or not is_uuid(secret):
         secret = _new_secret(settings)
         replace_file(file, f"{node} {secret}".encode())
     return secret

@@ -31,7 +31,7 @@ from rostra.agent.tls.material import utc_now
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.durable import make_folder, replace_file
 from rostra.common.model.admission import MAX_FORMER, NODE_URI, Heritage, short_fingerprint
-from rostra.errors import RostraError
+from rostra.errors import ConfigError, RostraError
 from rostra.gossip.storage import PoolStorage
 
 AUTHORITY_DAYS: Final = 100 * 365
@@ -157,7 +157,11 @@ class NodeKeys:
 
     def gossip_keys(self, pool: str = "lan") -> tuple[bytes, ...]:
         """The present keys, which ``rostra keyring`` may have changed. Raises ``RostraError`` if there are none."""
-        keys = PoolStorage(self.folder.data / "gossip", pool).load_keys()
+        storage = PoolStorage(self.folder.data / "gossip", pool)
+        try:
+            keys = storage.load_keys()
+        except ConfigError:
+            raise RostraError(f"{storage.keyring_file} cannot be read: restart this agent, which replaces a damaged one") from None
         if not keys:
             raise RostraError(f"{self.folder.data}/gossip/{pool}.keyring is missing: copy it from a server")
         return keys
@@ -183,8 +187,8 @@ class NodeKeys:
         except FileNotFoundError:
             authority = self.authority()
             return Heritage(authority.certificate.decode(), authority.key.decode(), (), self._settings.dns.domain)
-        except msgspec.DecodeError:
-            raise RostraError(f"{self.folder.secrets} is damaged: copy it from another server") from None
+        except (ValueError, msgspec.DecodeError):
+            raise RostraError(f"{self.folder.secrets} is damaged: restart this server, or copy it from another server") from None
 
 
 def _signer(secrets: Heritage) -> KeyPair:

@@ -129,10 +129,7 @@ class Newcomer:
         """The certificate that has the fingerprint of the invitation. The server is not verified yet, so its answer can only make this
         node go on to the next one, or keep it from beginning a cluster."""
         answer = await self._environment.ask(address, client_context(is_verified=False), self._name, ShowAuthority())
-        try:
-            shown = [first_certificate((each + PEM_FOOTER).encode()) for each in answer.authority.split(PEM_FOOTER)[:-1]]
-        except ValueError:
-            shown = []
+        shown = shown_authorities(answer)
         if not shown:
             raise Unavailable(f"{address}: it shows no authority")
         authority = next((each for each in shown if fingerprint(each) == self._invite.fingerprint), None)
@@ -187,6 +184,14 @@ class LateAdmission(Part):
                 raise RostraError(f"{error}: {START_ANEW}") from None
             await asyncio.sleep(TRY_AGAIN_S)
         await asyncio.Event().wait()
+
+
+def shown_authorities(answer: Answer) -> list[bytes]:
+    """The certificates in the answer to ``ShowAuthority``, in PEM; none if one of them is invalid."""
+    try:
+        return [first_certificate((each + PEM_FOOTER).encode()) for each in answer.authority.split(PEM_FOOTER)[:-1]]
+    except ValueError:
+        return []
 
 
 async def any_server(settings: Settings, environment: Environment) -> str:

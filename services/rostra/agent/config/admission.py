@@ -23,7 +23,7 @@ from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.model.admission import MAX_FORMER
 from rostra.common.shared_folder import own_folder
 from rostra.common.text_files import decode
-from rostra.errors import BadRequest, RostraError
+from rostra.errors import BadRequest, ConfigError, RostraError
 
 ORIGIN: Final = "admission"
 AGENTS: Final = "tls.internal_rpc"
@@ -62,7 +62,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         papers = folder.read_papers()
     except RostraError as error:
         diagnostics.problem(merged.origin("data_dir"), str(error))
-        return Admitted()
+        raise ConfigError(diagnostics.problems) from None  # the later rules would take the node for an open one, and mislead
     if papers is None and not asked:
         return _auto_encrypt(merged, folder, diagnostics)
     invite = _invitation(merged, papers, folder, diagnostics)

@@ -93,7 +93,10 @@ def review(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None 
     diagnostics = Diagnostics()
     is_dev = _read(argv, environ, diagnostics)
     merged = merge(diagnostics.values, is_dev=is_dev)
-    extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=is_dev)
+    try:
+        extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=is_dev)
+    except ConfigError:  # a rule has reported a problem after which the others cannot judge
+        extra = {}
     warnings, no_effect = tuple(diagnostics.warnings), tuple(diagnostics.no_effect)
     given = frozenset(merged.given)
     if diagnostics.problems:

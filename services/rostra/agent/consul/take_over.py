@@ -116,10 +116,12 @@ def _require_first_index(settings: Settings, own: Path) -> None:
 
 def require_unchanged(own: Path) -> None:
     """Files that were removed do not count: that is how a move ends."""
-    if not _digests(own.parent).items() <= read_receipt(own).digests.items():
+    if not _digests(own.parent).items() <= (digests := read_receipt(own).digests).items():
+        problem = f"Consul has run on {own.parent} since rostra took it over, so the data of one of them are out of date"
+        if not digests and (own / RECEIPT).exists() and not (own / RECEIPT).read_bytes().endswith(b"}"):
+            problem = f"{own / RECEIPT} is damaged, so it is unknown whether Consul has run on {own.parent} since rostra took it over"
         raise RostraError(
-            f"Consul has run on {own.parent} since rostra took it over, so the data of one of them are out of date. To move from Consul "
-            f"again, remove {own}. To go on with rostra's data, remove {own.parent / 'serf'} ({GUIDE})"
+            f"{problem}. To move from Consul again, remove {own}. To go on with rostra's data, remove {own.parent / 'serf'} ({GUIDE})"
         )
 
 

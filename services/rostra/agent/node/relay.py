@@ -333,5 +333,9 @@ def _read(file: Path) -> _Stored:
     """A damaged file counts as empty: the processes that run report again."""
     try:
         return msgspec.json.decode(file.read_bytes(), type=_Stored)
-    except (OSError, ValueError, msgspec.DecodeError):
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError, msgspec.DecodeError) as error:
+        advice = "check that all processes of this node run: one that is down now is not missed"
+        log.warning("the list of this node's processes is lost", extra={"file": file, "reason": error, "advice": advice})
         return {}

@@ -80,15 +80,26 @@ class AdmissionFolder:
                 return None
             raise RostraError(f"{self.papers}: {error.strerror}") from None
         except (ValueError, msgspec.DecodeError):
-            raise RostraError(f"{self.papers} is damaged: start with an empty data folder and a new invitation") from None
+            raise RostraError(f"{self.papers} is damaged: {self.way_back()}") from None
+
+    def way_back(self) -> str:
+        """The advice for a node that can no longer prove who it is. It keeps the node's ID, its registrations and its backups."""
+        log = self.data / "consensus"
+        if not (log.exists() or self.authority_key.exists()):
+            return f"move the folder {self.path} away, and start with a new invitation (rostra invite)"
+        folders = f"folders {self.path} and {log}" if log.exists() else f"folder {self.path}"
+        return (
+            f"move the {folders} away, and start with cluster.json or a new invitation (rostra invite -server). If no other server "
+            "has the log, restore a backup (docs/guides/operate/recovery.md)"
+        )
 
     def write_papers(self, papers: Papers) -> None:
         replace_file(self.papers, msgspec.json.encode(papers))
 
     def admin_token(self) -> str:
-        """The secret in ``admin.env``; empty without that file."""
+        """The secret in ``admin.env``; empty without that file, or if its line is cut short."""
         try:
-            found = re.search(r"^export CONSUL_HTTP_TOKEN=([\w-]+)$", self.admin_env.read_text(errors="replace"), re.MULTILINE | re.ASCII)
+            found = re.search(r"^export CONSUL_HTTP_TOKEN=([\w-]+)\n", self.admin_env.read_text(errors="replace"), re.MULTILINE | re.ASCII)
         except OSError:
             return ""
         return found[1] if found else ""

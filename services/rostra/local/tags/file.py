@@ -32,7 +32,8 @@ class TagFile:
         except FileNotFoundError:
             return None
         except (OSError, ValueError) as error:
-            log.warning("overridden tags are not restored", extra={"file": self._path, "reason": error})
+            advice = "the tags of the registrations count: set other tags in the catalog again"
+            log.warning("overridden tags are not restored", extra={"file": self._path, "reason": error, "advice": advice})
             return Deliveries()
 
     def keep(self, deliveries: Deliveries) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -77,15 +78,31 @@ def _check_layout(merged: Merged, admitted: Admitted) -> None:
 
 
 def _key(file: str, folder: AdmissionFolder, papers: Papers | None) -> bytes:
-    from rostra.common.admission.node_key import read_node_key
+    from rostra.common.admission.node_key import read_node_key, token_of
 
     if papers is not None and not papers.shares_key:
         raise RostraError(f"the node in {folder.data} has a key of its own: leave the file out, or remove the node and use an empty folder")
+    stored = _stored_key(folder)
     if papers is not None and not (file and Path(file).is_file()):
-        return read_node_key(folder.key)
+        if stored is None:
+            raise RostraError(f"{folder.key} is missing or damaged: start with the key of this server as -node-key-file")
+        return stored
     if is_pipe(file):
         raise RostraError(f"{file}: the agent reads the key more than once, so save it as a file")
     key = read_node_key(Path(file))
-    if folder.key.exists() and read_node_key(folder.key) != key:
+    is_own = stored == key if stored is not None else papers is None or papers.token == token_of(key, papers.node)
+    if not is_own:
         raise RostraError(f"{folder.data} has another key than {file}: use that key. To change it, remove the node and use empty folders")
     return key
+
+
+def _stored_key(folder: AdmissionFolder) -> bytes | None:
+    """None if the file is missing or damaged. The start then writes it again."""
+    from rostra.common.admission.node_key import read_node_key
+
+    try:
+        return read_node_key(folder.key)
+    except RostraError:
+        if folder.key.exists() and not os.access(folder.key, os.R_OK):
+            raise
+        return None

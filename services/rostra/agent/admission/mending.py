@@ -1,0 +1,234 @@
+"""Checks the files of a node that was admitted earlier, before its roles start (docs/reference/data-folder.md).
+
+A server makes a damaged file again from its other files, and every node can fetch it at the admission port. Only the private key and
+``node.json`` have no second source. A start that ends in the middle of this repeats it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from ssl import PEM_FOOTER
+from typing import Final
+
+import msgspec
+from cryptography import x509
+
+from rostra.agent.admission.environment import Environment
+from rostra.agent.admission.exchange import Answer, Renew, ShowAuthority
+from rostra.agent.admission.keys import LOOK_S, NodeKeys
+from rostra.agent.admission.newcomer import TRY_AGAIN_S, shown_authorities
+from rostra.agent.admission.proof import signed
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
+from rostra.agent.config import Settings
+from rostra.agent.tls.authority import fingerprint, public_part
+from rostra.agent.tls.connector import CertificateNames
+from rostra.common.admission.folder import Papers
+from rostra.common.client_tls import client_context
+from rostra.common.durable import replace_file
+from rostra.common.model.admission import Heritage
+from rostra.errors import ConfigError, PermissionDenied, RostraError, Unavailable
+from rostra.gossip.storage import PoolStorage
+
+log = logging.getLogger("rostra.agent")
+
+MENDED: Final = "a damaged file was replaced"
+ADMIN_ADVICE: Final = (
+    "copy it from where you keep the management token. If there is no other, make a new one "
+    "(docs/guides/operate/access-control.md), or delete the file"
+)
+
+
+class Mending:
+    """For a node whose first start is over. The methods may block, because nothing else runs yet."""
+
+    def __init__(self, settings: Settings, keys: NodeKeys, environment: Environment) -> None:
+        self._settings = settings
+        self._keys = keys
+        self._folder = keys.folder
+        self._environment = environment
+
+    def damaged(self) -> list[Path]:
+        """The files that ``mend`` would replace. Raises ``RostraError`` for damage that only the operator can mend."""
+        folder, admission = self._folder, self._settings.admission
+        if not admission.is_on:
+            return self._damaged_of_auto_encrypt()
+        if not admission.node_key and not is_whole(folder.key, public_part):
+            raise RostraError(f"{folder.key} holds no private key in PEM: {folder.way_back()}")
+        readers: dict[Path, Callable[[bytes], object]] = {
+            folder.key: public_part,
+            folder.certificate: _certificates,
+            folder.authority: _certificates,
+        }
+        if self._settings.server.enabled:
+            readers[folder.authority_key] = public_part
+            if folder.secrets.exists():  # a server that version 0.3 has admitted has none at first
+                readers[folder.secrets] = _secrets
+        return [file for file, read in readers.items() if not is_whole(file, read)] + self._damaged_keyrings()
+
+    async def mend(self) -> None:
+        """The caller must hold the lock of the folder. Waits while it needs a server and none answers. Raises ``RostraError``."""
+        damaged = self.damaged()
+        if not self._settings.admission.is_on:
+            self._mend_auto_encrypt(damaged)
+        else:
+            papers = self._folder.read_papers()
+            assert papers is not None, "the node is admitted"
+            if self._folder.key in damaged:
+                replace_file(self._folder.key, self._settings.admission.node_key)
+            if damaged != [self._folder.key]:
+                await self._mend_secrets(papers, damaged)
+        for file in damaged:
+            log.warning(MENDED, extra={"file": file})
+
+    async def wait_for_writer(self) -> None:
+        """For a process that only reads the files."""
+        if not (damaged := self.damaged()):
+            return
+        advice = "start or restart the process with gossip, which replaces it"
+        log.warning("a file is damaged: waiting for a new one", extra={"file": damaged[0], "advice": advice})
+        while self.damaged():  # noqa: ASYNC110
+            await asyncio.sleep(LOOK_S)
+
+    def check_admin_env(self) -> None:
+        """No agent needs this file after the first start, but it may be the operator's only copy of the management token."""
+        file = self._folder.admin_env
+        try:
+            text = file.read_bytes()
+        except OSError:
+            return
+        if b"CONSUL_HTTP_TOKEN=" not in text or not text.endswith(b"\n"):
+            log.warning("the file with the management token is empty or incomplete", extra={"file": file, "advice": ADMIN_ADVICE})
+
+    def _damaged_keyrings(self) -> list[Path]:
+        if "gossip" not in self._settings.roles.run:
+            return []
+        damaged = []
+        for pool in ("lan", "wan") if self._settings.server.enabled else ("lan",):
+            storage = PoolStorage(self._folder.data / "gossip", pool)
+            try:
+                storage.load_keys()
+            except ConfigError:
+                storage.keyring_file.read_bytes()  # a file of another user is not damaged: the start reports the ``OSError``
+                damaged.append(storage.keyring_file)
+        return damaged
+
+    async def _mend_secrets(self, papers: Papers, damaged: Sequence[Path]) -> None:
+        """The node reports when it runs, and then gets what has changed since these secrets."""
+        secrets = self._own_secrets(papers, damaged) if papers.is_server else None
+        if secrets is None:
+            answer = await self._fetch(papers, damaged)
+            secrets, gossip_keys = answer.heritage, answer.gossip_keys
+            if secrets is None:
+                self._keys.keep_certificate(answer.certificate, answer.authority)
+        if secrets is not None:
+            gossip_keys = secrets.gossip_keys
+            if self._folder.certificate in damaged:
+                self._folder.certificate.unlink(missing_ok=True)
+            self._keys.keep_heritage(secrets, CertificateNames.of(papers.datacenter, papers.domain), self._settings.addresses.advertise)
+        for file in self._damaged_keyrings():
+            PoolStorage(file.parent, file.stem).save_keys(gossip_keys)
+
+    def _own_secrets(self, papers: Papers, damaged: Sequence[Path]) -> Heritage | None:
+        """The secrets of a server from its whole files; None if these are not enough. A lone server has nobody to ask."""
+        folder = self._folder
+        has_keyring = "gossip" in self._settings.roles.run and folder.data / "gossip" / "lan.keyring" not in damaged
+        if folder.secrets.exists() and folder.secrets not in damaged:
+            secrets = _secrets(folder.secrets.read_bytes())
+        elif folder.authority in damaged or folder.authority_key in damaged:
+            return None
+        else:
+            authority, *former = _certificates(folder.authority.read_bytes())
+            bridges = () if folder.certificate in damaged else tuple(_certificates(folder.certificate.read_bytes())[1:])
+            key = folder.authority_key.read_text()
+            secrets = Heritage(authority, key, (), papers.domain, 0, tuple(former), bridges, trusts_former=bool(former))
+        if not secrets.epoch and has_keyring:  # the files decide until the log has the secrets
+            secrets = msgspec.structs.replace(secrets, gossip_keys=self._keys.gossip_keys())
+        return secrets if secrets.gossip_keys or not self._damaged_keyrings() else None
+
+    async def _fetch(self, papers: Papers, damaged: Sequence[Path]) -> Answer:
+        settings, logged = self._settings, ""
+        files = ", ".join(map(str, damaged))
+        known = papers.issuers or [f"{each.rpartition(':')[0]}:{settings.ports.admission}" for each in papers.servers]
+        while True:
+            addresses = [*known, *await admission_addresses(settings, settings.admission.known_ports), *await own_ports(settings)]
+            try:
+                return await first_answer(addresses, partial(self._ask, papers, self._folder.authority not in damaged))
+            except PermissionDenied as error:
+                raise RostraError(f"{files}: damaged, and the servers send no new one ({error}): {self._folder.way_back()}") from None
+            except NoAnswer as failure:
+                if str(failure) != logged:
+                    logged = str(failure)
+                    advice = f"start a server, or name one with -retry-join. If that is impossible, {self._folder.way_back()}"
+                    extra = {"file": files, "reason": logged, "advice": advice}
+                    log.warning("a file is damaged, and no server has sent a new one yet: trying again", extra=extra)
+            await asyncio.sleep(TRY_AGAIN_S)
+
+    async def _ask(self, papers: Papers, has_authority: bool, address: str) -> Answer:
+        name, key = CertificateNames.of(papers.datacenter, papers.domain).server, self._folder.key.read_bytes()
+        trusted = self._folder.authority.read_text() if has_authority else await self._authority_at(papers, address, name)
+        advertised = self._settings.addresses.advertise
+        report = Renew(papers.node, public_part(key).decode(), papers.token, epoch=papers.epoch, advertised=advertised, quiet=True)
+        answer = await self._environment.ask(address, client_context(authorities=trusted), name, partial(signed, report, key))
+        if not (answer.heritage if papers.is_server else answer.certificate and (answer.gossip_keys or not self._damaged_keyrings())):
+            raise Unavailable(f"{address}: its answer lacks the secrets")
+        return answer
+
+    async def _authority_at(self, papers: Papers, address: str, name: str) -> str:
+        """Only the newest CA that the node knows counts, because a former one may have been stolen."""
+        newest = papers.authorities[0] if papers.authorities else papers.fingerprint
+        answer = await self._environment.ask(address, client_context(is_verified=False), name, ShowAuthority())
+        for each in shown_authorities(answer):
+            if fingerprint(each) == newest:
+                return each.decode()
+        raise Unavailable(f"{address}: it does not know the CA of this node")
+
+    def _damaged_of_auto_encrypt(self) -> list[Path]:
+        folder = self._folder
+        readers: dict[Path, Callable[[bytes], object]] = {folder.client_authorities: _certificates, folder.authority: _certificates}
+        readers |= {folder.authority_key: public_part} if self._settings.admission.issues else {folder.key: public_part}
+        readers |= {} if self._settings.admission.issues else {folder.certificate: _certificates}
+        damaged = [file for file, read in readers.items() if file.exists() and not is_whole(file, read)]
+        if self._settings.admission.issues and (lost := [file for file in damaged if file != folder.client_authorities]):
+            raise RostraError(
+                f"{lost[0]} is damaged: move the folder {folder.path} away, and start again. This server then makes a new CA for "
+                "clients, which programs must fetch again"
+            )
+        return damaged
+
+    def _mend_auto_encrypt(self, damaged: Sequence[Path]) -> None:
+        """The running node fetches the CAs of the other servers, and a client also its certificate. The caller begins that anew."""
+        folder = self._folder
+        if self._settings.admission.issues:
+            replace_file(folder.client_authorities, folder.authority.read_bytes())
+            return
+        has_certificate = list(damaged) == [folder.client_authorities]
+        for file in damaged if has_certificate else (folder.authority, *damaged, folder.certificate):
+            file.unlink(missing_ok=True)
+
+
+def is_whole(file: Path, read: Callable[[bytes], object]) -> bool:
+    """Whether the file exists, and ``read`` takes its content. Raises ``OSError`` if that is unknown."""
+    try:
+        read(file.read_bytes())
+    except (FileNotFoundError, ValueError, TypeError, msgspec.DecodeError):
+        return False
+    return True
+
+
+def _certificates(data: bytes) -> list[str]:
+    """Raises ``ValueError`` also for a last certificate that is cut short, which the libraries pass over."""
+    *blocks, rest = data.decode().split(PEM_FOOTER)
+    if rest.strip() or not blocks:
+        raise ValueError("cut short")
+    found = [f"{block.lstrip()}{PEM_FOOTER}\n" for block in blocks]
+    for each in found:
+        x509.load_pem_x509_certificate(each.encode())
+    return found
+
+
+def _secrets(data: bytes) -> Heritage:
+    return msgspec.json.decode(data, type=Heritage)
