@@ -16,7 +16,7 @@ from rostra.agent.config import load
 from rostra.agent.consul import files
 from rostra.agent.consul.give_back import give_back
 from rostra.agent.consul.registrations import Registrations
-from rostra.agent.consul.take_over import take_over
+from rostra.agent.consul.take_over import RECEIPT, take_over
 from rostra.agent.folder import DataFolder
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service, Weights
 from rostra.common.model.topics import node_check_key, node_service_key
@@ -26,6 +26,7 @@ from rostra.gossip.storage import PoolStorage
 from rostra.local.records import Registered
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
+from tests.support.damage import DAMAGES
 
 WRITTEN_AT = 1798250890
 NODE_ID = "c6453224-16c3-8c74-1de1-3c605c2f2df7"
@@ -147,6 +148,15 @@ def test_after_consul_has_run_again_the_operator_decides(folder: Path) -> None:
             act(folder)
     shutil.rmtree(folder / "serf")
     assert own_folder(str(folder)) == str(folder / OWN)
+
+
+@pytest.mark.parametrize("how", DAMAGES)
+def test_a_damaged_receipt_is_named_and_the_operator_decides(folder: Path, how: str) -> None:
+    start(folder)
+    receipt = folder / OWN / RECEIPT
+    receipt.write_bytes(DAMAGES[how](receipt.read_bytes()))
+    with pytest.raises(RostraError, match=f"{receipt} is damaged.*To go on with rostra's data, remove"):
+        start(folder)
 
 
 def test_a_folder_that_the_released_version_shared_with_consul_stays_in_use(folder: Path) -> None:
