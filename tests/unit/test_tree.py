@@ -19,7 +19,7 @@ ROLES = ("gossip", "consensus", "catalog", "dns", "local", "gateway")
 MAX_MODULES = 25
 """In one folder of a service or of the gateway."""
 CORES = {
-    "common": "access/* filters/* model/[!c]* model/c[ah]* model/commands model/consistency model/coordinates "
+    "common": "access/* filters/* model/[!c]* model/c[ah]* model/commands model/conditions model/consistency model/coordinates "
     "backup/[!ps]* backup/schedule backup/soundness",
     "views": "barriers failover preference view",
     "gossip": "wire/* swim/* serf/* core effects",

@@ -13,6 +13,7 @@ Around it:
 
 ``driver``     proposes commands, applies committed entries, publishes the changes
 ``serving``    what all servicers share: rights, audit, fresh reads, other datacenters
+``selection``  plain reads: selects records by rights and conditions
 ``cluster``    the leader's work on members and servers
 
 One folder for each subject, with its gRPC service:

@@ -43,8 +43,8 @@ from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.log_time import LogTimeKeeper
 from rostra.catalog.driver.read_rounds import ReadRounds
 from rostra.catalog.kv.servicer import KeyValueServicer
-from rostra.catalog.kv.shared_reads import SharedReads
 from rostra.catalog.queries.servicer import QueryServicer
+from rostra.catalog.selection.small import SmallReads
 from rostra.catalog.serving.access_control import AccessControl, AccessSettings
 from rostra.catalog.serving.agreement import ServerAgreement, Surroundings
 from rostra.catalog.serving.audit_file import AuditFile, AuditSettings
@@ -251,7 +251,7 @@ class CatalogRole:
 
     def _build_subjects(self) -> None:
         parts = self._parts
-        self.near_keys = SharedReads(parts)
+        self.near_keys = SmallReads(parts)
         self.stream_servicer = CatalogStreamServicer(parts)
         self.console_servicer = ConsoleServicer(parts, lambda: self.members.members)
         self.session_expiry = SessionExpiry(parts, self._settings.session_ttl_multiplier)

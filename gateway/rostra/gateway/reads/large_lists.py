@@ -51,7 +51,14 @@ class FirstReads:
         return not (read.results.index or read.options.index or read.consistency is Consistency.STALE)
 
     def remove(self, read: Read) -> None:
-        self._read[read.topics[0]] = None
+        self.note(read.topics[0])
+
+    def was_read(self, topic: Topic) -> bool:
+        return topic in self._read
+
+    def note(self, topic: Topic) -> None:
+        """Takes note of a read without a view, so that the next one gets one."""
+        self._read[topic] = None
         if len(self._read) > MAX_TOPICS:
             self._read.popitem(last=False)
 

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any, Final
 
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.kv.shared_reads import MAX_ANSWER_BYTES, SharedReads
 from rostra.catalog.kv.versions import fill_page, prefix_message
+from rostra.catalog.selection.small import MAX_ANSWER_BYTES, SmallReads
 from rostra.catalog.serving.command_rights import find_refusals
 from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.key_reads import get_key, is_read_only, list_keys, read_transaction, read_transaction_in_parts
@@ -45,7 +45,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
 
     def __init__(self, parts: CatalogParts) -> None:
         super().__init__(parts)
-        self._shared_reads = SharedReads(parts)
+        self._small_reads = SmallReads(parts)
 
     @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def GetKeys(self, request: keys_pb2.GetKeysRequest, context: Any) -> keys_pb2.GetKeysResponse:
@@ -62,7 +62,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
             raise BadRequest("there must be one token for each key and prefix; without prefixes there may be none", field="tokens")
         wanted: list[bytes | KeyPrefix] = [*request.keys[:]]
         wanted += [KeyPrefix(each.prefix, each.names_only, each.separator) for each in request.prefixes]
-        found = await self._shared_reads.find(wanted, request.tokens[:], consistency, timeout_s(request.header))
+        found = await self._small_reads.find(wanted, request.tokens[:], consistency, timeout_s(request.header))
         answer, newest = keys_pb2.GetKeysResponse(by_own_tokens=True), 0
         for each in found.keys:
             if each is None:

@@ -12,7 +12,7 @@ from msgspec.structs import asdict
 
 from rostra.catalog.core.key_commands import shown
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.kv.shared_reads import MAX_ANSWER_BYTES
+from rostra.catalog.selection.small import MAX_ANSWER_BYTES
 from rostra.catalog.store.sorted_records import end_of_prefix
 from rostra.common.model.key_history import MAX_VERSIONS, HistoryPrefix, PastChange, Stamp, key_at, number_at, place_of
 from rostra.common.model.keys import KeyValue

@@ -12,6 +12,7 @@
 ``servers``        the tags and the service by which servers are found
 ``autopilot``      the configuration and the health of the servers
 ``catalog``        nodes, services and checks, and the commands that change them
+``conditions``     tags, metadata and health, by which a read selects records
 ``runners``        which agent checks an external node, by the hashing of ``rendezvous``
 ``proxies``        the ``Proxy`` of a service, which is only stored and shown
 ``keys``           keys with values, and transactions; ``key_answers`` are answers to reads of keys

@@ -13,7 +13,7 @@ from prometheus_client import REGISTRY
 
 from rostra.agent.tls.authority import make_authority
 from rostra.agent.tls.material import utc_now
-from rostra.catalog.kv.shared_reads import MAX_LISTED, MAX_LOOKED_AT, MAX_SHARED_BYTES
+from rostra.catalog.selection.small import MAX_LISTED, MAX_LOOKED_AT, MAX_SHARED_BYTES
 from rostra.common.model.access import AccessKind, AuthMethod, Policy, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.consistency import Consistency

@@ -27,7 +27,7 @@ LIST_AS_KEYS: Final = 8
 """Finding a list takes as long as looking at so many keys."""
 
 
-class SharedReads:
+class SmallReads:
     """Answers ``GetKeys`` with tokens, and implements ``NearKeys`` for the gateway of this process."""
 
     def __init__(self, parts: CatalogParts) -> None:

@@ -1,0 +1,43 @@
+"""The conditions by which a read selects nodes and instances, the same for HTTP, gRPC, DNS and the console."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.model.catalog import HealthStatus, Node, ServiceInstance
+
+
+class Conditions(Struct, frozen=True):
+    """What a record must meet, besides rights and a filter expression. Equal conditions are equal values. Without any, it is false."""
+
+    tags: frozenset[str] = frozenset()
+    """An instance has all of these, in any case. They are in lower case here."""
+    node_meta: frozenset[tuple[str, str]] = frozenset()
+    """The node has all of these pairs. Two can have the same key; then no node does."""
+    worst: HealthStatus = HealthStatus.CRITICAL
+    """No check of an instance or of its node is in a worse state."""
+
+    @classmethod
+    def of(cls, tags: Iterable[str] = (), node_meta: Iterable[tuple[str, str]] = (), *, passing_only: bool = False) -> Conditions:
+        """The conditions as a request names them."""
+        worst = HealthStatus.PASSING if passing_only else HealthStatus.CRITICAL
+        return cls(frozenset(map(str.lower, tags)), frozenset(node_meta), worst)
+
+    def __bool__(self) -> bool:
+        return bool(self.tags or self.node_meta) or self.worst is not HealthStatus.CRITICAL
+
+    def admits_node(self, node: Node) -> bool:
+        return not self.node_meta or node.meta.items() >= self.node_meta
+
+    def admits(self, instance: ServiceInstance) -> bool:
+        return (
+            (not self.node_meta or instance.node.meta.items() >= self.node_meta)
+            and (not self.tags or self.tags.issubset(map(str.lower, instance.service.tags)))
+            and (self.worst is HealthStatus.CRITICAL or instance.status.severity <= self.worst.severity)
+        )
+
+
+NO_CONDITIONS: Final = Conditions()
