@@ -124,8 +124,12 @@ def move_away(node: Node, message: str, file: Path) -> None:
     node.start(*(() if node.flags == SERVER else (f"-invite={node.site.machines[1].invite()}",)))
     if node.flags == SERVER:
         eventually(lambda: node.machine.api.get("/v1/kv/key-0?stale").is_success, SOON_S, "it has the log again")
-        eventually(lambda: node.machine.voters() == {"one", "two", "three"}, SOON_S)
+        eventually(lambda: votes(node.machine) == [True] * 3, SOON_S, "it has replaced its former self")
         eventually(lambda: list(node.data.glob("consensus/snapshots/*.snapshot")), SOON_S)
+
+
+def votes(machine: Machine) -> list[bool]:
+    return [each["Voter"] for each in machine.api.get("/v1/operator/raft/configuration").json()["Servers"]]
 
 
 @dataclass(frozen=True)
