@@ -1,0 +1,191 @@
+"""A server and its agents, composed as the product does it, on a fake log. Only this module knows how a path shows from outside."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import grpc
+import httptools
+from grpc import aio
+from msgspec.structs import replace
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.compose import answering
+from rostra.agent.compose.catalog import build_catalog
+from rostra.agent.config import load
+from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
+from rostra.agent.control import Control
+from rostra.agent.node.node import Node
+from rostra.agent.node.own import OwnProcess
+from rostra.agent.tls.certificates import ProcessCertificates
+from rostra.agent.tokens import AgentTokens
+from rostra.agent.wiring import Wiring
+from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, Policy, SetAccess, Token
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
+from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
+from rostra.views.upstreams import FixedUpstreams, Upstream
+from tests.support.waiting import until
+from tests.unit.catalog.fake_consensus_servicer import IDENTITY, FakeConsensus
+from tests.unit.catalog.fake_gossip_servicer import FakeGossip
+
+from .model import Model, rules
+
+SECRETS = {"management": "aaaaaaaa-0000-4000-8000-000000000001", "narrow": "aaaaaaaa-0000-4000-8000-000000000002", "anonymous": ""}
+OTHER_ROLES = ("consensus", "raft", "gossip", "dns", "agent", "acl")
+"""Contracts whose messages are no reads of records."""
+UPKEEP = ("hello", "unsubscribe", "barrier", "pace", "receipt", "tokens", None)
+"""Nor are these messages of the Watch stream."""
+
+
+def signs(message):
+    """What a request to the catalog says about the path: "view" for a subscription, "exchange" for any other request for records."""
+    if message.DESCRIPTOR.file.name.rpartition("/")[2].startswith(OTHER_ROLES):
+        return []
+    if message.DESCRIPTOR.name != "WatchRequest":
+        return [] if "hello" in {field.name for field, _ in message.ListFields()} else ["exchange"]
+    content = message.WhichOneof("content")
+    if content == "batch":
+        return [sign for each in message.batch.ListFields()[0][1] for sign in signs(each)]
+    return [] if content in UPKEEP else ["view" if content == "subscribe" and not message.subscribe.once else "exchange"]
+
+
+class Tap(InProcessChannel):
+    """Notes the signs of the requests, and can be cut."""
+
+    def __init__(self, handlers):
+        super().__init__(handlers)
+        self.seen, self.is_cut = [], False
+
+    def _sent(self, message):
+        self.seen += signs(message)
+        return super()._sent(message)
+
+    def _within(self, message, limit):
+        if self.is_cut:
+            raise aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, aio.Metadata(), aio.Metadata(), details="cut by the test")
+        return super()._within(message, limit)
+
+    def way(self):
+        """Since the last call. "subscribes": a view was made. "asks": the catalog was called, and no view made. "local": neither."""
+        seen, self.seen = self.seen, []
+        return "subscribes" if "view" in seen else "asks" if seen else "local"
+
+
+class Agent:
+    """The views, dns and gateway of one process."""
+
+    def __init__(self, assembly, tap):
+        self.tap = tap
+        answering._build_views(assembly)
+        answering._build_dns(assembly)
+        self.hub, self._gateway = assembly.hub, answering._gateway_role(assembly)
+
+    async def get(self, url, who):
+        reader, writer = await self._gateway.connect()
+        headers, body, ends = {}, bytearray(), []
+        parser = httptools.HttpResponseParser(
+            SimpleNamespace(
+                on_header=lambda name, value: headers.update({name.lower(): value}),
+                on_body=body.extend,
+                on_message_complete=lambda: ends.append(True),
+            )
+        )
+        try:
+            token = f"X-Consul-Token: {SECRETS[who]}\r\n" if SECRETS[who] else ""
+            writer.write(f"GET {url} HTTP/1.1\r\nHost: localhost\r\n{token}\r\n".encode())
+            while not ends:
+                data = await reader.read(1 << 20)
+                assert data, url
+                parser.feed_data(data)
+        finally:
+            writer.close()
+            await writer.wait_closed()
+        return SimpleNamespace(status=parser.get_status_code(), index=int(headers.get(b"x-consul-index", 0)), body=bytes(body))
+
+
+class Site:
+    def __init__(self, folder):
+        self._folder = folder
+        self.log = FakeConsensus()
+        self.model = Model(self.log.do)
+        self._client_settings = self._settings()
+        self._server = server = self._assembly(self._settings("-server"))
+        server.wiring.handlers.add(add_ConsensusServiceServicer_to_server, self.log)
+        build_catalog(server)
+        self.catalog = server.parts[0]
+        self.has_lease = True
+        self.catalog.reads._consensus.read_index_at_once = lambda _: self.log.last_index + self.log.ahead if self.has_lease else 0
+        self.channel = Tap(server.wiring.handlers)
+
+    def _settings(self, *flags):
+        path = self._folder / "agent.json"
+        path.write_text(json.dumps({"acl": {"enabled": True, "default_policy": "deny"}}))
+        machine = Machine("n1", (InterfaceAddress("lo", "127.0.0.1", 8),), "lo")
+        return load([*flags, "-bind=127.0.0.1", f"-data-dir={self._folder}", f"-config-file={path}"], {}, machine=machine).settings
+
+    def _assembly(self, settings):
+        wiring = Wiring(settings, ProcessCertificates(settings.tls))
+        wiring.in_process = Tap(wiring.handlers)
+        wiring.handlers.add(add_GossipServiceServicer_to_server, FakeGossip())
+        identity = replace(IDENTITY, server=settings.server.enabled)
+        control = Control(identity, GossipClient(wiring.in_process), config_json=str, reload=None, end=None, drain_s=0)
+        assembly = Assembly(settings, identity, wiring, control, None, tokens=AgentTokens(settings.acl, None), rng=random.Random(1))
+        own = OwnProcess(settings, "", control, assembly.tokens)
+        control.node = Node(own, lambda: [own.describe()], None)
+        return assembly
+
+    async def applied(self):
+        await until(lambda: self.catalog.driver.state.applied_index == self.log.last_index)
+
+    @asynccontextmanager
+    async def agent(self, place):
+        """One that has read nothing yet. ``place``: server, client, or tight, which is a client without room for views."""
+        if place == "server":
+            assembly, tap = replace(self._server, parts=[]), self._server.wiring.in_process
+        else:
+            settings, tap = self._client_settings, Tap(self._server.wiring.handlers)
+            assembly = self._assembly(
+                replace(settings, limits=replace(settings.limits, max_view_bytes=1)) if place == "tight" else settings
+            )
+            assembly.servers_by_gossip = FixedUpstreams([Upstream("server", tap)])
+        agent = Agent(assembly, tap)
+        async with running(agent.hub):
+            await until(lambda: agent.hub.ready)
+            for secret in SECRETS.values():
+                await agent.hub.callers.rights(secret)
+            tap.way()
+            yield agent
+
+
+@asynccontextmanager
+async def running(part):
+    task = asyncio.create_task(part.run())
+    try:
+        yield
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+        assert task.cancelled(), task.exception()
+
+
+@asynccontextmanager
+async def site_with(folder, seed, nodes):
+    site = Site(folder)
+    async with running(site.catalog):
+        await until(lambda: site.catalog.ready)
+        site.log.lead(1, here=True)
+        await until(lambda: MANAGEMENT_POLICY in site.catalog.driver.state.store.access.policies)
+        for number, (who, secret) in enumerate(SECRETS.items()):
+            policy, accessor = (f"{kind * 8}-0000-4000-8000-{number:012}" for kind in "de")
+            site.log.do(SetAccess(Policy(policy, who, rules=rules(who)), create=True))
+            links = (Link(MANAGEMENT_POLICY if who == "management" else policy),)
+            site.log.do(SetAccess(Token(accessor if secret else ANONYMOUS_TOKEN, secret, policies=links), create=bool(secret)))
+        site.model.fill(seed, nodes)
+        await site.applied()
+        yield site

@@ -1,0 +1,230 @@
+"""Every path by which records are read gives what a plain model gives: content, order, index, freshness, rights and conditions."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from base64 import urlsafe_b64encode
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import dns.message
+import pytest
+
+from rostra.common.model.queries import PreparedQuery, ServiceQuery, SetQuery
+from tests.support.virtual_time import in_virtual_time
+
+from . import readers
+from .model import RIGHTS, Ask
+from .readers import http
+from .site import site_with
+
+SMALL, LARGE = 24, 1050
+"""Nodes, each with an instance of web."""
+WEB, NODES, CHECKS, NAMES = Ask("instances", "web"), Ask("nodes"), Ask("checks"), Ask("names")
+KEY, FOLDER = Ask("key", "app/B"), Ask("folder", "app/")
+CHOSEN = Ask("instances", "WEB", tags=("bLUE", "V1"), zone="z0", passing=True, filtered=True)
+PLAIN = (WEB, NODES, CHECKS, NAMES, KEY, FOLDER)
+ASKS = (
+    *PLAIN,
+    CHOSEN,
+    Ask("instances", "web", passing=True),
+    Ask("instances", "web", tags=("BLUE",)),
+    *(Ask(kind, zone="z0") for kind in ("nodes", "checks", "names")),
+    *(Ask(kind, filtered=True) for kind in ("nodes", "checks")),
+)
+LISTS = ("instances", "nodes", "checks", "names")
+GRPC = {
+    readers.whole: LISTS,
+    readers.pages: LISTS,
+    readers.watch: ("instances",),
+    readers.list_topic: LISTS,
+    readers.get_keys: ("key", "folder"),
+}
+"""The kinds that each method reads."""
+
+FIRST_WAY = {
+    ("server", SMALL): {"instances": "local", "key": "local", "folder": "local asks", "other": "local subscribes"},
+    ("client", SMALL): {"instances": "asks", "key": "asks", "folder": "asks", "other": "asks subscribes"},
+    ("server", LARGE): {"other": "local asks"},
+    ("client", LARGE): {"instances": "asks subscribes", "other": "asks"},
+}
+"""The ways that a first read may take (``Tap.way``)."""
+
+
+@pytest.fixture(autouse=True)
+def slices_never_end(monkeypatch):
+    for clock in ("perf_counter", "thread_time"):
+        monkeypatch.setattr(f"rostra.common.rpc.time_slices.{clock}", lambda: 0.0)
+
+
+def in_order_of(read, ask):
+    """CatalogService orders by the names of nodes without regard to case."""
+    return replace(ask, ignores_case=ask.kind != "names" and read in (readers.whole, readers.pages, readers.watch))
+
+
+def assert_first_way(agent, place, size, ask):
+    ways = FIRST_WAY[place, size]
+    assert agent.tap.way() in ways.get(ask.kind, ways["other"]).split(), (place, ask)
+
+
+def assert_right(site, ask, who, found):
+    rows, index = found
+    assert rows == site.model.rows(ask, who), (ask, who)
+    assert 1 < index <= site.log.last_index, (ask, who)
+
+
+async def assert_waits_for_the_leader(site, ask, who, read):
+    """The leader has committed a write that this server lacks. The read must show it, with its index."""
+    site.log.ahead = 1
+    reading = asyncio.create_task(read)
+    await asyncio.sleep(0.3)
+    assert not reading.done(), (ask, who, "answered without the leader's last write")
+    site.log.ahead = 0
+    site.model.change(ask)
+    assert await reading == (site.model.rows(ask, who), site.model.index), (ask, who)
+
+
+@asynccontextmanager
+async def at_follower(folder, size):
+    async with site_with(folder, 5, size) as site:
+        site.log.lead(2)
+        await asyncio.sleep(1)
+        yield site
+
+
+@in_virtual_time
+async def test_rights_and_conditions_each_hide_something(tmp_path):
+    async with site_with(tmp_path, 1, SMALL) as site:
+        for ask in set(ASKS) - {KEY, CHOSEN}:
+            assert len({tuple(site.model.rows(ask, who)) for who in RIGHTS}) == len(RIGHTS)
+        assert len({tuple(site.model.rows(ask, "management")) for ask in ASKS}) >= len(ASKS) - 1  # two select the same nodes
+
+
+@pytest.mark.parametrize("place", ["server", "client"])
+@pytest.mark.parametrize(("seed", "who"), list(enumerate(RIGHTS, 1)))
+@in_virtual_time
+async def test_first_watched_and_repeated_reads(tmp_path, place, seed, who):
+    async with site_with(tmp_path, seed, SMALL) as site:
+        for ask in ASKS:
+            async with site.agent(place) as agent:
+                first = await http(agent, ask, who)
+                assert_right(site, ask, who, first)
+                assert_first_way(agent, place, SMALL, ask)
+                assert await http(agent, ask, who) == first, ask
+
+                watching = asyncio.create_task(http(agent, ask, who, index=first[1]))
+                await asyncio.sleep(1)
+                assert not watching.done(), ask
+                site.model.change(ask)
+                changed = await watching
+                assert changed == (site.model.rows(ask, who), site.model.index), ask
+                assert int(agent.hub.stats()["views"]["live_topics"]) > 0, ask
+
+                assert await http(agent, ask, who) == changed, ask
+                agent.tap.way()
+                for more in ({}, {"stale": "1"}, {"consistent": "1"}):
+                    assert await http(agent, ask, who, **more) == changed, (ask, more)
+                    assert ask in (KEY, FOLDER) or agent.tap.way() == "local", (ask, more)
+
+
+@pytest.mark.parametrize("who", RIGHTS)
+@in_virtual_time
+async def test_a_client_without_room_for_views(tmp_path, who):
+    async with site_with(tmp_path, 4, SMALL) as site, site.agent("client") as roomy:
+        for ask in (each for each in ASKS if each.kind in LISTS):
+            async with site.agent("tight") as agent:
+                found = await http(agent, ask, who, index=1)
+                assert_right(site, ask, who, found)
+                assert "exchange" in agent.tap.seen, ask
+                assert agent.hub.stats()["views"]["live_topics"] == "0", ask
+            assert found == await http(roomy, ask, who), ask
+
+
+@pytest.mark.parametrize("place", ["server", "client"])
+@pytest.mark.parametrize("has_lease", [True, False])
+@in_virtual_time
+async def test_default_reads_at_a_lagging_server_wait_for_the_leader(tmp_path, place, has_lease):
+    async with at_follower(tmp_path, SMALL) as site:
+        site.has_lease = has_lease
+        for ask in PLAIN:
+            async with site.agent(place) as agent:
+                for _ in ("first", "second", "from a view"):
+                    await assert_waits_for_the_leader(site, ask, "narrow", http(agent, ask, "narrow"))
+
+
+@in_virtual_time
+async def test_large_lists_are_fresh_and_make_no_view(tmp_path):
+    async with at_follower(tmp_path, LARGE) as site:
+        for place, other in (("server", "anonymous"), ("client", "narrow")):
+            for ask, who in ((NODES, "management"), (Ask("checks", zone="z0", filtered=True), other), (CHOSEN, other)):
+                async with site.agent(place) as agent:
+                    await assert_waits_for_the_leader(site, ask, who, http(agent, ask, who))
+                    assert_first_way(agent, place, LARGE, ask)
+        for read in (readers.pages, readers.watch, readers.list_topic):
+            ask = in_order_of(read, WEB)
+            await assert_waits_for_the_leader(site, ask, "management", read(site.channel, ask, "management"))
+        assert len(site.channel.seen) > 3, "there was only one page"
+
+
+@pytest.mark.parametrize("who", RIGHTS)
+@in_virtual_time
+async def test_a_name_that_was_asked_once_answers_in_an_outage(tmp_path, who):
+    async with site_with(tmp_path, 6, SMALL) as site, site.agent("client") as agent:
+        first = await http(agent, WEB, who)
+        assert agent.tap.way() == "asks"
+        agent.tap.is_cut = True
+        await asyncio.sleep(5)
+        assert await http(agent, WEB, who, stale="1") == first
+        assert_right(site, CHOSEN, who, await http(agent, CHOSEN, who, stale="1"))
+        assert (await agent.get(WEB.url(), who)).status >= 500
+
+
+@pytest.mark.parametrize("read", GRPC)
+@in_virtual_time
+async def test_grpc_methods(tmp_path, read):
+    async with at_follower(tmp_path, SMALL) as site:
+        for ask in (in_order_of(read, each) for each in ASKS if each.kind in GRPC[read]):
+            for who in RIGHTS:
+                assert_right(site, ask, who, await read(site.channel, ask, who))
+                await assert_waits_for_the_leader(site, ask, who, read(site.channel, ask, who))
+
+
+@pytest.mark.parametrize("place", ["server", "client"])
+@in_virtual_time
+async def test_a_hidden_key_is_refused(tmp_path, place):
+    async with site_with(tmp_path, 7, SMALL) as site, site.agent(place) as agent:
+        statuses = [(await agent.get("/v1/kv/app/b", who)).status for who in (*RIGHTS, *RIGHTS)]
+        assert statuses == [200, 403, 403] * 2
+
+
+@pytest.mark.parametrize(("place", "first_way"), [("server", "local"), ("client", "asks")])
+@in_virtual_time
+async def test_dns_has_what_is_not_critical(tmp_path, place, first_way):
+    async with site_with(tmp_path, 8, SMALL) as site, site.agent(place) as agent:
+        for number, tags in enumerate([(), ("bLUE",), ("V1",), ()]):
+            question = dns.message.make_query(".".join((*tags, "Web.service.consul")), "SRV").to_wire()
+            answer = await agent.get(f"/dns-query?dns={urlsafe_b64encode(question).decode().rstrip('=')}", "anonymous")
+            records = [record for each in dns.message.from_wire(answer.body).answer for record in each]
+            rows = site.model.rows(Ask("instances", "web", tags=tags), "anonymous")
+            expected = sorted((row[0].lower(), row[2]) for row in rows if row[4] != "critical")
+            assert sorted((each.target.labels[0].decode().lower(), each.port) for each in records) == expected != []
+            assert number or agent.tap.way() == first_way
+        assert agent.tap.way() in ("subscribes", "local")
+
+
+@pytest.mark.parametrize("place", ["server", "client"])
+@in_virtual_time
+async def test_console_and_prepared_query(tmp_path, place):
+    async with site_with(tmp_path, 9, SMALL) as site, site.agent(place) as agent:
+        ask = Ask("instances", "WEB", tags=("bLUE",), zone="z0", passing=True)
+        wanted = ServiceQuery(ask.name, only_passing=True, tags=ask.tags, node_meta=ask.node_meta)
+        site.log.do(SetQuery(PreparedQuery("cccccccc-0000-4000-8000-000000000001", "chosen", service=wanted), create=True))
+        for who in RIGHTS:
+            found = json.loads((await agent.get("/v1/query/chosen/execute", who)).body)["Nodes"]
+            assert sorted(map(readers.FROM_JSON["instances"], found)) == sorted(site.model.rows(ask, who))
+            assert agent.tap.way() == "asks"
+            rows = json.loads((await agent.get("/v1/console/instances?service=web", who)).body)["rows"]
+            assert sorted((row["node"], row["id"]) for row in rows) == sorted(row[:2] for row in site.model.rows(WEB, who))
+            assert "exchange" in agent.tap.seen
+            agent.tap.way()
