@@ -139,6 +139,12 @@ async def test_a_client_without_room_for_views(tmp_path, who):
                 assert "exchange" in agent.tap.seen, ask
                 assert agent.hub.stats()["views"]["live_topics"] == "0", ask
             assert found == await http(roomy, ask, who), ask
+            async with site.agent("tight") as agent:
+                watching = asyncio.create_task(http(agent, ask, who, index=found[1]))
+                await asyncio.sleep(1)
+                assert not watching.done(), ask
+                site.model.change(ask)
+                assert await watching == (site.model.rows(ask, who), site.model.index), ask
 
 
 @pytest.mark.parametrize("place", ["server", "client"])
