@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -14,7 +15,7 @@ from ..interop.stack.isolation import BINARIES
 from ..support.sizes import sized
 from .harness import prepared
 from .harness.program import Program
-from .pages.page import blocks, pattern, steps
+from .pages.page import PARTS, blocks, pattern, steps
 
 ROOT = Path(__file__).parents[2]
 SCENES = Path(__file__).parent / "pages" / "scenes"
@@ -65,6 +66,12 @@ def test_no_recipe_for_an_emergency_is_only_shown(name: str) -> None:
     page = ROOT / "docs" / "guides" / "operate" / name
     assert page in PLAYED
     assert [block.line for block in blocks(page) if block.mark is None or block.mark["kind"] == "only shown"] == []
+
+
+@pytest.mark.parametrize("parts", sorted(PARTS.glob("*.md")), ids=named)
+def test_a_guide_plays_each_part_of_its_scene(parts: Path) -> None:
+    [page] = (ROOT / "docs" / "guides").rglob(parts.name)
+    assert re.findall(r"(?m)^<!-- scene: (.+) -->$", page.read_text()) == re.findall(r"(?m)^## (.+)$", parts.read_text())
 
 
 @pytest.mark.parametrize("page", TRANSLATED, ids=named)

@@ -11,6 +11,7 @@
     <!-- kill: WHAT -->           no block: kill -9
     <!-- lose on MACHINE -->      no block: kill -9 for all that runs there, and an empty /var/lib/rostra
     <!-- needs: PROGRAM -->       no block: what the page needs on PATH beside rostra
+    <!-- scene: TITLE -->         no block: the steps under ``## TITLE`` in scenes/parts/PAGE, which stage or check what no reader types
     <!-- only shown: REASON -->   a block that cannot be run here
 
 ``on MACHINE``, or ``on MACHINE, MACHINE``, after the first words says on which machines of several, one after the other. With ``stop``
@@ -21,14 +22,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 WITH_BLOCK = ("run", "run each", "try", "try until", "expect", "file", "only shown")
-WITHOUT_BLOCK = ("stop", "kill", "lose", "needs")
+WITHOUT_BLOCK = ("stop", "kill", "lose", "needs", "scene")
 KINDS = "|".join(sorted(WITH_BLOCK + WITHOUT_BLOCK, key=len, reverse=True))
 MARK = re.compile(rf"^<!-- (?P<kind>{KINDS})(?: on (?P<machines>[\w-]+(?:, [\w-]+)*))?(?:: (?P<name>.+))? -->$")
 FENCE = re.compile(r"^(?P<fence>```+)(?P<language>\w*)\s*$")
+PARTS = Path(__file__).parent / "scenes" / "parts"
 
 
 @dataclass(frozen=True)
@@ -60,7 +62,20 @@ def steps(page: Path) -> Iterator[Step]:
                 yield _step(item.mark, item.line, item.text)
         else:
             line, mark = item
-            yield _step(mark, line, "")
+            if mark["kind"] == "scene":
+                yield from (replace(step, line=line) for step in _part(PARTS / page.name, mark["name"]))
+            else:
+                yield _step(mark, line, "")
+
+
+def _part(parts: Path, title: str) -> list[Step]:
+    """The steps of one section. Raises ``ValueError`` if it is missing or has none."""
+    lines = parts.read_text().splitlines()
+    start = lines.index(f"## {title}") + 1
+    end = next((number for number, line in enumerate(lines, 1) if number > start and line.startswith("## ")), len(lines) + 1)
+    if found := [step for step in steps(parts) if start < step.line < end]:
+        return found
+    raise ValueError(f"{parts}: {title} has no steps")
 
 
 def blocks(page: Path) -> list[Block]:
