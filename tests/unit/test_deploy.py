@@ -278,7 +278,8 @@ def test_only_status_200_is_healthy_for_docker(answer: bytes, reason: str) -> No
 
 
 def test_the_files_that_the_instructions_name_are_there() -> None:
-    text = (DEPLOY / "README.md").read_text().replace("/usr/share/rostra/", "deploy/systemd/")
+    pages = (DEPLOY / "README.md", DEPLOY.parent / "docs/reference/deployment.md")
+    text = "".join(page.read_text() for page in pages).replace("/usr/share/rostra/", "deploy/systemd/")
     named = set(re.findall(r"deploy/[\w./@-]+\w", text))
     assert len(named) > 10
     assert [name for name in named if not (DEPLOY.parent / name).exists()] == []

@@ -77,9 +77,10 @@ def test_the_index_names_every_page() -> None:
     assert pages - set(LINK.findall(texts()["docs/README.md"])) == {"README.md", "package.md"}
 
 
-def test_the_guides_teach_rostra_init_and_name_the_flag_init_once() -> None:
+def test_the_guides_teach_rostra_init_and_leave_the_flag_init_to_the_reference() -> None:
     guides = {name: text for name, text in texts().items() if name.startswith(GUIDES)}
-    assert [name for name, text in guides.items() for _ in re.findall(INIT_FLAG, text)] == ["docs/guides/operate/cluster.md"]
+    assert [name for name, text in guides.items() if re.search(INIT_FLAG, text)] == []
+    assert len(re.findall(INIT_FLAG, texts()["docs/reference/secure-cluster.md"])) == 1
 
 
 def test_no_help_text_or_message_calls_a_secure_cluster_by_the_flag_init() -> None:
@@ -96,7 +97,7 @@ def test_the_table_of_records_has_all_that_a_snapshot_stores() -> None:
 def test_the_table_of_ports_has_each_setting_with_its_flag_and_default() -> None:
     generated = texts()["docs/reference/configuration.md"]
     settings = re.findall(r"(?m)^\| (`ports\.\w+`) \| (.*?) \|.*?\| `(-?\d+)` \|(?!.*without effect)", generated)
-    rows = re.findall(r"(?m)^\| (\S+) \|(.*)\| (`\S+`), (`ports\.\w+`) \|$", texts()["docs/guides/operate/operations.md"])
+    rows = re.findall(r"(?m)^\| (\S+) \|(.*)\| (`\S+`), (`ports\.\w+`) \|$", texts()["docs/reference/machines.md"])
     assert settings
     assert {(key, flag, "-1" if "off by default" in text else port) for port, text, flag, key in rows} == set(settings)
 

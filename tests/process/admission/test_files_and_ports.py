@@ -1,4 +1,4 @@
-"""The tables "Files" and "Ports" of ``operations.md`` have everything that real agents write and open."""
+"""The tables "Files" and "Ports" of ``machines.md`` have everything that real agents write and open."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.waiting import eventually
 
 from .machines import SOON_S, Machine, Site, site_in
 
-PAGE = (Path(__file__).parents[3] / "docs/guides/operate/operations.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/reference/machines.md").read_text()
 OF_RARE_CASES = {"catalog-has-acl", "consensus.before-etcd/", "taken-from-consul.json", "consul-before/"}
 """Files that these agents do not write."""
 

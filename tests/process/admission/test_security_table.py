@@ -1,4 +1,4 @@
-"""The column of a secure cluster in the table of docs/guides/operate/security.md: one test for each row. The tests share one cluster."""
+"""The column of a secure cluster in the table of docs/reference/security.md: one test for each row. The tests share one cluster."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from .machines import SOON_S, Machine, Site, site_in
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
-PAGE = Path(__file__).parents[3] / "docs/guides/operate/security.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/security.md"
 ROWS = {}
 VALUE = "the value of a key"
 NODES = "/rostra.v1.CatalogService/ListNodes"

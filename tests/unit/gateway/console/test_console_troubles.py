@@ -45,7 +45,7 @@ def test_only_a_refusal_of_the_node_is_told_without_rights_and_only_in_fixed_wor
 
 
 def test_each_kind_is_in_the_guide_and_each_subject_has_a_title_in_the_console():
-    guide = (ROOT / "docs/guides/operate/status.md").read_text().partition("## Troubles")[2].partition("\n## ")[0]
+    guide = (ROOT / "docs/reference/status.md").read_text().partition("## Troubles")[2].partition("\n## ")[0]
     rows = re.findall(r"(?m)^\| `(\w+)` \| `(\w+)`, (\w+) \|", guide)
     assert rows == [(name, kind.subject, "critical" if kind.is_critical else "warning") for name, kind in KINDS.items()]
     words = (ROOT / "gateway/rostra/gateway/console/static/words.js").read_text()
