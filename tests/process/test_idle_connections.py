@@ -42,7 +42,7 @@ pytestmark = [
 ]
 
 FIREWALL_MS = 40_000
-"""The shortest limit that docs/guides/operate/operations.md permits."""
+"""The shortest limit that docs/reference/machines.md permits."""
 HEALTH = health_pb2.HealthCheckRequest()
 
 

@@ -1,4 +1,4 @@
-"""Judges this process by effects: its changes reach the log, its views are fresh, and its ports are open (docs/guides/operate/status.md).
+"""Judges this process by effects: its changes reach the log, its views are fresh, and its ports are open (docs/reference/status.md).
 
 It needs no knowledge of a cause, so it also notices a fault that no code names. It reads what the parts know already, and sends nothing.
 """

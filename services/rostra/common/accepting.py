@@ -1,4 +1,4 @@
-"""Accepts the connections of clients, but leaves descriptors for the log, snapshots, peers and checks (docs/guides/operate/limits.md).
+"""Accepts the connections of clients, but leaves descriptors for the log, snapshots, peers and checks (docs/reference/limits.md).
 
 The system gives each new file the lowest free number. So a connection with the number N shows that N files are open, whatever they are, and
 nothing has to be counted: clients may keep only the low numbers. The event loop's own server cannot refuse here, because it reports a

@@ -19,7 +19,7 @@ from rostra.gateway.console.messages import Fields
 MB: Final = 1_000_000
 DISK_LEAST_BYTES: Final = 100 * MB
 DISK_SMALL_BYTES: Final = 300 * MB
-"""What a server needs at least, and what it uses without any data (docs/guides/operate/operations.md#how-big-a-machine)."""
+"""What a server needs at least, and what it uses without any data (docs/reference/machines.md#how-big-a-machine)."""
 DISK_LOW_SHARE: Final = 0.1
 DISK_PLENTY_BYTES: Final = 3000 * MB
 """With this much room, a low share is no problem."""

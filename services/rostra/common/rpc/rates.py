@@ -1,4 +1,4 @@
-"""The rate limits of a process: ``limits.rpc_rate`` and ``limits.request_limits`` (docs/guides/operate/limits.md).
+"""The rate limits of a process: ``limits.rpc_rate`` and ``limits.request_limits`` (docs/reference/limits.md).
 
 The doors ask here before they start a request of a client. Raft, gossip, the leader's duties, anti-entropy and renewals never ask: if they
 were refused, a client that exceeds the rate would cost others their locks, or keep a dead instance in DNS.

@@ -1,4 +1,4 @@
-"""The troubles that a server has with etcd, and with the other servers of its log (docs/guides/operate/status.md#troubles)."""
+"""The troubles that a server has with etcd, and with the other servers of its log (docs/reference/status.md#troubles)."""
 
 from __future__ import annotations
 

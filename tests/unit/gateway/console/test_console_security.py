@@ -1,4 +1,4 @@
-"""What protects the users of the web console (docs/guides/operate/security.md), as browsers and proxies see it."""
+"""What protects the users of the web console (docs/reference/security.md), as browsers and proxies see it."""
 
 from __future__ import annotations
 
