@@ -123,7 +123,8 @@ def _count(servers: int) -> str:
 
 
 def _server(server: AutopilotServer, last_index: int, limits: AutopilotConfiguration, *, is_expired: bool) -> Fields:
-    behind = max(0, last_index - server.last_index)
+    """A ``last_index`` of 0 in the result means that the leader does not know the server's log. ``behind`` then says nothing."""
+    behind = max(0, last_index - server.last_index) if server.last_index else 0
     reason = _EXPIRED if is_expired else "" if server.healthy else server.reason or _reason(server, behind, limits)
     return {
         "id": server.id,

@@ -34,6 +34,12 @@ DISK_PROBLEMS: Final = {
 _ROUNDS: Final = (Consistency.DEFAULT, Consistency.CONSISTENT)
 
 
+def catching_up(applied_index: int, read_index: int) -> str:
+    """Says how far a server has got. Without a state it has nothing to count from, because a log need not begin at 1."""
+    progress = f"it has applied {applied_index} of {read_index} entries" if applied_index else "it has not loaded the state yet"
+    return f"the server is still catching up with the leader: {progress}"
+
+
 class _Batches:
     """The reads of one consistency: ``sent`` wait for the round in flight, ``filling`` for the next one."""
 
@@ -103,7 +109,7 @@ class ReadRounds:
         if self._disk_problem:
             return self._disk_problem
         if self._knows_leader() and (self._applied.index < self._read_index or self._applied.is_in_doubt):
-            return f"the server is still catching up with the leader: it has applied {self._applied.index} of {self._read_index} entries"
+            return catching_up(self._applied.index, self._read_index)
         return ""
 
     def _knows_leader(self) -> bool:

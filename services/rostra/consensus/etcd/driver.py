@@ -339,7 +339,7 @@ class EtcdConsensus:
             "applied_index": str(applied),
             "commit_index": str(held.last_index),
             "engine": "etcd",
-            "fsm_pending": str(max(0, held.last_index - applied)),
+            "fsm_pending": str(max(0, held.last_index - max(applied, held.base_index))),
             "last_contact": "0" if not contact_s else "never" if contact_s == math.inf else f"{contact_s * 1000:.3f}ms",
             "last_log_index": str(held.last_index),
             "last_log_term": str(held.last_term),

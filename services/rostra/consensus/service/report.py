@@ -87,7 +87,7 @@ def stats_of(core: Core, applied_index: int, now: float) -> dict[str, str]:
     return {
         "applied_index": str(applied_index),
         "commit_index": str(core.commit_index),
-        "fsm_pending": str(max(0, core.deliverable_index - applied_index)),
+        "fsm_pending": str(max(0, core.deliverable_index - max(applied_index, core.log.base_index))),
         "last_contact": _last_contact(core, now),
         "last_log_index": str(core.log.last_index),
         "last_log_term": str(core.log.last_term),

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from rostra.catalog.driver.read_rounds import catching_up
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES
 from rostra.errors import NoLeader
@@ -83,6 +84,10 @@ async def test_a_catalog_without_its_consensus_says_so(near: World, hub: Hub) ->
     with pytest.raises(NoLeader, match=expected):
         await near.role.writes.write(registration("a"), timeout_s=0.01)
     assert await names(hub, Consistency.STALE) == ["kept", "lost-1", "lost-2"]
+
+
+def test_a_server_without_a_state_counts_no_entries() -> None:
+    assert catching_up(0, 6 * 10**12) == "the server is still catching up with the leader: it has not loaded the state yet"
 
 
 async def test_a_follower_says_that_it_catches_up_or_that_its_disk_is_full(near: World, hub: Hub) -> None:

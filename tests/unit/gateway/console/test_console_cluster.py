@@ -54,6 +54,11 @@ def test_an_unhealthy_server_has_a_reason(fields, reason):
     assert found["text"] == "2 of 3 servers are well, and 2 are needed: none may fail."
 
 
+def test_a_server_whose_log_is_unknown_is_not_behind_by_the_whole_index():
+    row = by_autopilot(state(server("s2", healthy=False, voter=False, last_index=0, last_contact_ms=None)))["servers"][1]
+    assert (row["last_index"], row["behind"], row["reason"]) == (0, 0, "it has not answered the leader yet")
+
+
 def member(name, status=MemberStatus.ALIVE):
     return Member(name, "10.0.0.1", 8301, {"role": "rostra", "dc": "dc1", "port": "8300", "id": name}, status, 1)
 

@@ -67,7 +67,11 @@ function logs(page) {
   ];
   const ofLeader = [
     { title: t("cluster.log"), class: "log", narrow: false, cell: (/** @type {any} */ server) => progress(server, servers) },
-    { title: t("cluster.behind"), class: "number", cell: (/** @type {any} */ server) => number(server.behind) },
+    {
+      title: t("cluster.behind"),
+      class: "number",
+      cell: (/** @type {any} */ server) => (server.last_index ? number(server.behind) : t("state.unknown")),
+    },
     {
       title: t("cluster.contact"),
       class: "number",
@@ -85,8 +89,8 @@ function logs(page) {
 /** The last thousand entries and more: a log that is a hundred entries behind is seen to be. @param {any} server @param {any[]} servers */
 function progress({ last_index, behind, healthy }, servers) {
   const scale = Math.max(1000, ...servers.map((server) => server.behind * 1.5));
-  const share = Math.max(2, 100 * (1 - behind / scale));
-  const label = t("cluster.log_at", { index: last_index, behind });
+  const share = last_index ? Math.max(2, 100 * (1 - behind / scale)) : 0;
+  const label = last_index ? t("cluster.log_at", { index: last_index, behind }) : t("state.unknown");
   return h(
     "svg",
     { class: "progress", viewBox: "0 0 100 8", preserveAspectRatio: "none", role: "img", "aria-label": label },
