@@ -6,7 +6,7 @@ import asyncio
 import os
 import ssl
 import sys
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path
 
 import rostra.agent.admission.renewal
@@ -18,6 +18,7 @@ from rostra.agent.admission.port import AdmissionPort
 from rostra.agent.assembly import Assembly
 from rostra.agent.compose import answering, composition
 from rostra.agent.compose.catalog import build_catalog
+from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.compose.pools import pool_configs
 from rostra.agent.config import load
 from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
@@ -37,7 +38,13 @@ from rostra.common.backup.sources import open_backup
 from rostra.common.client_tls import client_context
 from rostra.common.model.access import Token
 from rostra.common.model.identity import Identity
+from rostra.common.model.keys import KeyOperation, KeyVerb
+from rostra.common.model.sessions import Session
 from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.role_clients.keys import KeyValueClient
+from rostra.common.role_clients.sessions import SessionClient
+from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.v1.agent_pb2_grpc import add_AgentServiceServicer_to_server
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
@@ -104,7 +111,7 @@ class Agent:
         composition._build_renewal(assembly)
         if identity.server:
             (folder.path / "consensus").mkdir(exist_ok=True)
-            self.raft = Raft(self.machine, identity, settings.server.voters_expected)
+            self.raft = Raft(self.machine, identity, settings.server.voters_expected, partial(first_index_of, settings))
             self.handlers.add(add_ConsensusServiceServicer_to_server, self.raft)
             if (first := settings.admission.first_tokens) is not None and first.server_invitation:
                 assembly.parts.append(LateAdmission(settings, lambda: self.raft.store.log is not None))
@@ -131,6 +138,19 @@ class Agent:
     @property
     def state(self):
         return self.catalog.driver.state.store
+
+
+async def hold_lock(server, key, token):
+    """Takes a lock and releases it. Returns the key as its holder has seen it."""
+    channel = InProcessChannel(server.handlers)
+    sessions, keys = SessionClient(channel), KeyValueClient(channel)
+    with acting_for(token):
+        session, _ = await sessions.create(Session("", server.machine.name, lock_delay_ns=0))
+        outcome = await keys.write(KeyOperation(KeyVerb.LOCK, key, session=session))
+        assert outcome.applied, outcome
+        held = server.state.keys.get(key)
+        await sessions.destroy(session)
+    return held
 
 
 def read_backup(place, key_file):

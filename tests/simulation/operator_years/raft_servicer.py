@@ -25,11 +25,11 @@ LOST_MS = 60_000
 
 @dataclass(eq=False)
 class Store:
-    """What Raft keeps on one disk: the first ``length`` entries of a log."""
+    """What Raft keeps on one disk: a log up to ``last_index``."""
 
     id: str = field(default_factory=lambda: str(uuid.uuid4()))
     log: Log | None = None
-    length: int = 0
+    last_index: int = 0
 
 
 class Log:
@@ -37,15 +37,21 @@ class Log:
 
     def __init__(self, founders):
         self.cluster_id = str(uuid.uuid4())
+        self.base_index = max(each.first_index() for each in founders) - 1
+        """That of the empty snapshot after which the log begins."""
         self.entries = []
         self.members = {each.store.id: each.as_member(voter=True) for each in founders}
-        self.configuration_index = 1
+        self.configuration_index = self.base_index or 1
         self.term = 0
         self.leader = None
         self.followers = []
         """The servers that the leader reaches, with itself."""
         for each in founders:
-            each.store.log = self
+            each.store.log, each.store.last_index = self, self.base_index
+
+    @property
+    def last_index(self):
+        return self.base_index + len(self.entries)
 
     def look(self, servers, *, preferred=None):
         """Keeps the leader, or elects one among the running ``servers``."""
@@ -53,7 +59,7 @@ class Log:
         voters = [each for each in members if self.members[each.store.id].voter]
         majority = sum(each.voter for each in self.members.values()) // 2 + 1
         candidates = sorted(voters, key=lambda each: (each is not preferred, each is not self.leader))
-        complete = (each for each in candidates if each.store.length == len(self.entries))
+        complete = (each for each in candidates if each.store.last_index == self.last_index)
         leader = next((each for each in complete if sum(map(each.reaches, voters)) >= majority), None)
         self.followers = [each for each in members if leader is not None and leader.reaches(each)]
         is_new, self.leader = leader is not self.leader, leader
@@ -64,7 +70,7 @@ class Log:
             each.follow()
 
     def append(self, data, kind=raft_pb2.ENTRY_KIND_COMMAND):
-        index = len(self.entries) + 1
+        index = self.last_index + 1
         self.entries.append(raft_pb2.LogEntry(index=index, term=self.term, kind=kind, time_ns=time.time_ns(), data=data))
         for each in self.followers:
             each.follow()
@@ -72,12 +78,13 @@ class Log:
 
 
 class Raft(Partial):
-    """The consensus role of one server. ``expect`` is ``-bootstrap-expect``."""
+    """The consensus role of one server. ``expect`` is ``-bootstrap-expect``. ``first_index()`` tells where it would begin a log."""
 
-    def __init__(self, machine, identity, expect):
+    def __init__(self, machine, identity, expect, first_index):
         self.machine = machine
         self.identity = identity
         self.expect = expect
+        self.first_index = first_index
         self.store = machine.store
         self._leadership = pb.Leadership()
         self._changed = asyncio.Event()
@@ -94,15 +101,15 @@ class Raft(Partial):
 
     def follow(self):
         """Takes the entries of the leader, if that reaches this server."""
-        log, now = self.store.log, pb.Leadership(term=self._leadership.term, commit_index=self.store.length)
+        log, now = self.store.log, pb.Leadership(term=self._leadership.term, commit_index=self.store.last_index)
         if self.has_leader:
-            self.store.length, leader = len(log.entries), log.leader.identity
+            self.store.last_index, leader = log.last_index, log.leader.identity
             now = pb.Leadership(
                 term=log.term,
                 leader=leader.name,
                 leader_address=f"{leader.address}:8300",
                 is_leader=log.leader is self,
-                commit_index=self.store.length,
+                commit_index=self.store.last_index,
             )
         if now != self._leadership:
             self._leadership = now
@@ -120,16 +127,22 @@ class Raft(Partial):
     async def Attach(self, requests, context):
         await anext(requests)
         sent = (await anext(requests)).open.applied_index
-        while not self.store.length:
+        while not self.store.last_index:
             await self._changed.wait()
         async with StreamTasks() as tasks:
             yield pb.AttachResponse(hello=self._hello())
             tasks.start(_ignore(requests), "reports")
+            log = self.store.log
+            if sent < log.base_index:
+                sent = log.base_index
+                header = raft_pb2.SnapshotHeader(format_version=1, cluster_id=log.cluster_id, last_index=sent, last_term=1)
+                yield pb.AttachResponse(snapshot=pb.SnapshotPart(header=header))
+                yield pb.AttachResponse(snapshot=pb.SnapshotPart(chunk=raft_pb2.SnapshotChunk(last=True)))
             while True:
-                if sent == self.store.length:
+                if sent == self.store.last_index:
                     await self._changed.wait()
-                elif entries := self.store.log.entries[sent : self.store.length]:
-                    sent = self.store.length
+                elif entries := log.entries[sent - log.base_index : self.store.last_index - log.base_index]:
+                    sent = self.store.last_index
                     yield pb.AttachResponse(entries=pb.CommittedEntries(entries=entries, commit_index=sent))
 
     async def Propose(self, requests, context):
@@ -150,7 +163,7 @@ class Raft(Partial):
         async for request in requests:
             while not self.has_leader:
                 await self._changed.wait()
-            yield pb.ReadIndexResponse(result=pb.ReadRoundResult(round=request.round.round, index=self.store.length))
+            yield pb.ReadIndexResponse(result=pb.ReadRoundResult(round=request.round.round, index=self.store.last_index))
 
     async def WatchLeadership(self, request, context):
         yield pb.WatchLeadershipResponse(hello=self._hello())
@@ -170,7 +183,7 @@ class Raft(Partial):
         if request.from_leader or log.leader is self:
             heard = {each.store.id for each in log.followers}
             members = [
-                replace(each, match_index=len(log.entries), last_contact_ms=1 if each.store_id in heard else LOST_MS)
+                replace(each, match_index=log.last_index, last_contact_ms=1 if each.store_id in heard else LOST_MS)
                 if each.store_id != log.leader.store.id
                 else each
                 for each in members

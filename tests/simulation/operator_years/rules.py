@@ -1,4 +1,4 @@
-"""The five rules. Each function returns what contradicts its rule, or an empty text."""
+"""The rules. Each function returns what contradicts its rule, or an empty text."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.model.access import MANAGEMENT_POLICY, digest
+from rostra.common.model.admission import BEGUN_ANEW
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.common.model.members import MemberStatus
 
@@ -15,6 +16,11 @@ GAINS = "a removed machine gains something"
 RECOVERS = "the recipe for a total loss does not bring this cluster back"
 GRANTS = "a client has other policies than the operator gave it"
 FOLLOWS = "a replica does not follow its record"
+FENCES = "a fencing token does not grow"
+KNOWS_PAST = "an empty cluster is not told from the lost one"
+NOTICES = "the loss of a backup is not noticed"
+ENDS = "a client holds up a rotation"
+MENDS = "a damaged file is neither replaced nor named"
 COMMAND = "a command of the guides fails"
 BUG = "the product raises an unexpected error"
 
@@ -117,3 +123,18 @@ def not_following(replica, leader):
     return (
         f"{name} has not renewed its certificate" if process.material.lifetimes[0].is_due(datetime.fromtimestamp(time.time(), UTC)) else ""
     )
+
+
+def not_above(held, earlier, fields):
+    """Rule 6: the fencing tokens of a new holder exceed those of all ``earlier`` ones."""
+    for field in fields:
+        token, highest = getattr(held, field), max((getattr(each, field) for each in earlier), default=0)
+        if not highest < token < 2**53:
+            return f"{field} is {token} after {highest}"
+    return ""
+
+
+def wrong_refusal(client, *, is_new_cluster):
+    """Rule 7, for a client: a refusal tells a new cluster from a removal."""
+    is_wrong = "is no member" in client.last_answer and (BEGUN_ANEW in client.last_answer) != is_new_cluster
+    return f"{client.name} is told {client.last_answer}" if is_wrong else ""

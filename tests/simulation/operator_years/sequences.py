@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import random
 
+from .faults import DAMAGES, HINDRANCES, REPLACED_FILES, REPLACED_FILES_OF_SERVERS, UNIQUE_FILES
 from .rules import Broken
 from .site import Site
 from .years import CLIENTS, IN_A_HURRY, SERVERS, Years
@@ -54,7 +55,7 @@ def draw(seed):
             concerned = own_servers if verb == "lose-all" else [argument]
             gone = concerned if verb in ("remove", "steal") else concerned[1:] if argument == "removed" else []
             known, away = [each for each in known if each not in gone], [each for each in away if each not in concerned]
-    return _with_replicas(commands, rng)
+    return _with_mishap(_with_replicas(commands, rng), rng)
 
 
 def _with_replicas(commands, rng):
@@ -63,6 +64,19 @@ def _with_replicas(commands, rng):
         commands.insert(rng.randint(1, len(commands)), command)
     commands.insert(rng.randint(1, 3), "scale 2")
     return commands
+
+
+def _with_mishap(commands, rng):
+    """Adds one command that leaves the same machines, so it can stand anywhere. Some recoveries get new addresses."""
+    name = rng.choice(("s1", "c1"))
+    file = rng.choice((*REPLACED_FILES, *UNIQUE_FILES, *(REPLACED_FILES_OF_SERVERS if name in SERVERS else ())))
+    mishaps = {
+        f"damage {name} {file} {rng.choice(list(DAMAGES))}": 6,
+        f"lose-backup {rng.choice(('cut', 'deleted'))}": 3,
+        f"hinder c1 {rng.choice(list(HINDRANCES))} {rng.choice(('gossip-key', 'authority', 'all'))}": 1,
+    }
+    commands.insert(rng.randint(1, len(commands)), *rng.choices(list(mishaps), mishaps.values()))
+    return [each.replace("rejoin", "moved") if rng.random() < 0.4 else each for each in commands]
 
 
 def run(commands, say=None):

@@ -54,6 +54,8 @@ class Machine:
         self.exit = None
         """The error with which its agent has exited."""
         self.is_cut_off = False
+        self.last_answer = ""
+        """The last answer that it got from an admission port, in JSON."""
         self.tasks = {}
 
     def start(self):
@@ -219,7 +221,9 @@ class Site:
 
         async def serve(line):
             try:
-                reader.feed_data(msgspec.json.encode(await agent.answer(msgspec.json.decode(line, type=Request), caller.address)) + b"\n")
+                answer = msgspec.json.encode(await agent.answer(msgspec.json.decode(line, type=Request), caller.address))
+                caller.last_answer = answer.decode()
+                reader.feed_data(answer + b"\n")
             finally:
                 reader.feed_eof()
 

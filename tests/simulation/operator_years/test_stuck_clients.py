@@ -2,43 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
-import errno
-
 import pytest
 
-from rostra.agent.admission.keys import NodeKeys
-from rostra.common.admission.folder import AdmissionFolder
+from .faults import closed_port, full_disk, old_epoch
+from .site import Site
+from .years import LESS_THAN_TWO_WAITS_S, Years, _token_in
 
-from .site import MACHINE, Site
-from .years import Years, _token_in
-
-LESS_THAN_TWO_WAITS_S = 100
 SKIPPED = "Treated as off, for not taking the new secrets in time: c1."
-
-
-def fail_on(patch, machine, owner, name, error):
-    real = getattr(owner, name)
-
-    def failing(*arguments, **keywords):
-        if MACHINE.get() is machine:
-            raise OSError(error, "planted")
-        return real(*arguments, **keywords)
-
-    patch.setattr(owner, name, failing)
-
-
-def full_disk(patch, machine):
-    fail_on(patch, machine, NodeKeys, "keep_answer", errno.ENOSPC)
-
-
-def closed_port(patch, machine):
-    fail_on(patch, machine, asyncio, "open_connection", errno.ECONNREFUSED)
-
-
-def old_epoch(patch, machine):
-    """It takes the secrets, but never gets as far as noting their epoch."""
-    fail_on(patch, machine, AdmissionFolder, "write_papers", errno.EIO)
 
 
 @pytest.mark.parametrize(

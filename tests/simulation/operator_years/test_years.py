@@ -1,4 +1,4 @@
-"""An operator's years keep the five rules. ``ROSTRA_YEARS_SEEDS=FIRST:END`` chooses other seeds for the long test."""
+"""An operator's years keep the rules. ``ROSTRA_YEARS_SEEDS=FIRST:END`` chooses other seeds for the long test."""
 
 from __future__ import annotations
 
@@ -26,6 +26,9 @@ REGRESSIONS = [
     "begin 1, invite policy, save, delete-policy, restore first, grant c1, lose-disk c1",
     "begin 1, restore newest, restore newest, grant c1, lose-all removed",
     "begin 1, scale 3, cut-replica, rotate authority, wait 100, rotate all, scale 3, remove-replica",
+    "begin 1, save, lose-all anew, restore first, lose-all moved, admit c2",
+    "begin 1, lose-backup cut, lose-backup deleted, lose-all rejoin",
+    "begin 1, off c1, rotate authority, damage c1 admission/authority.pem zeros, damage s1 admission/node.json cut",
 ]
 """Sequences that have broken a rule, with a fault of an earlier version or a planted one."""
 

@@ -1,7 +1,8 @@
 """What each command of a sequence does, as the guides say. A command that makes no sense in the present state does nothing, so every part
 of a sequence is a sequence too.
 
-The servers are ``s1`` to ``s3``, and the clients ``c1`` to ``c3``. A machine that replaces another one gets its name and its address.
+The servers are ``s1`` to ``s3``, and the clients ``c1`` to ``c3``. A machine that replaces another one gets its name and, unless
+all servers have ``moved``, its address.
 """
 
 from __future__ import annotations
@@ -13,30 +14,41 @@ import re
 import time
 from collections import defaultdict
 
+import pytest
+
+from rostra.catalog.backup.lost_cluster import NOTE_ENDING
 from rostra.common.admission.cluster_file import read_cluster_file
 from rostra.common.admission.invitation import read_invitation
+from rostra.common.backup.schedule import prefix_and_time
 from rostra.common.model.access import digest
 from rostra.errors import RostraError
 
-from . import product
+from . import faults, product
 from .outcasts import Outcast
 from .replicas import Replica
 from .rules import (
     BUG,
     COMMAND,
+    ENDS,
+    FENCES,
     FOLLOWS,
     GAINS,
     GRANTS,
+    KNOWS_PAST,
+    MENDS,
+    NOTICES,
     RECOVERS,
     RETURNS,
     Broken,
     essentials,
     gain_of,
+    not_above,
     not_back,
     not_following,
     not_recovered,
     require,
     wrong_policies,
+    wrong_refusal,
 )
 from .site import Machine
 
@@ -45,6 +57,10 @@ CLIENTS = ("c1", "c2", "c3")
 ADDRESSES = {name: f"10.0.0.{number}" for number, name in enumerate((*SERVERS, *CLIENTS), 1)}
 EDGE_INVITE = "edge.invite"
 PATIENCE_S = 120.0
+LESS_THAN_TWO_WAITS_S = 100
+"""A rotation waits only once for a client that does not follow."""
+NOTICED_AFTER_S = 7
+"""Each server has then looked at the place of the backups, and told the others."""
 STEP_S = 0.25
 MAX_BRIDGES = 6
 """The guide promises that a node follows so many changes of the CA that it has missed."""
@@ -64,6 +80,9 @@ class Years:
         self.secrets = site.folder / "secrets"
         self.place = site.folder / "backups"
         self.key_file = self.secrets / "backup.key"
+        self._addresses = dict(ADDRESSES)
+        self._holders = []
+        """The key of a lock, as each of its holders has seen it."""
         self._files = {}
         """What the operator's tools copy to the machines: ``cluster.json`` or ``server.invite``, and ``invite``."""
         self._invitations_on = defaultdict(set)
@@ -106,7 +125,7 @@ class Years:
 
     def begin(self, servers):
         self.place.mkdir()
-        self.site.rostra("init", "-servers", ",".join(ADDRESSES[each] for each in SERVERS), self.secrets)
+        self.site.rostra("init", "-servers", ",".join(self._addresses[each] for each in SERVERS), self.secrets)
         self._hand_out("cluster.json", "invite")
         for name in SERVERS[: int(servers)]:
             self._install(name, expect=servers)
@@ -160,6 +179,7 @@ class Years:
             if (token := self._leader.state.access.tokens.find(digest(secret))) is not None:
                 self._rostra("invite", "revoke", token.accessor_id)
         self._switch_off(outcast)
+        require(KNOWS_PAST, name in CLIENTS and wrong_refusal(outcast.machine, is_new_cluster=False))
 
     def steal(self, name):
         """A thief has the server, and keeps trying to return while the operator follows the guide."""
@@ -184,6 +204,19 @@ class Years:
         else:
             self._rostra("rotate", secret, *([self.key_file] if secret == "backup-key" else []), changes_secret=True)
 
+    def hinder(self, name, fault, secret):
+        """Rule 9: rotates a secret while a client cannot take it."""
+        if name not in self.machines or not _is_present(self.machines[name]) or not self._is_whole() or not self._may_change_authority():
+            return
+        with pytest.MonkeyPatch.context() as patch:
+            faults.HINDRANCES[fault](patch, self.machines[name])
+            began_at = time.monotonic()
+            self.rotate(secret)
+            took_s = time.monotonic() - began_at
+            require(ENDS, f"it takes {took_s:.0f} s" if took_s > LESS_THAN_TWO_WAITS_S else "")
+            said = self._rostra("rotate", "status")
+            require(ENDS, "" if re.search(rf"Treated as off.*\b{name}\b", said) else f"{name} is not named: {said}")
+
     def save(self):
         """Writes a key, and saves a backup by hand into the place."""
         if self._choose_desk():
@@ -201,11 +234,13 @@ class Years:
         self.settle()
         if which == "newest":
             self._wait_for_backup()
+        self.check_fencing()
         before = self._essentials()
         self._rostra("snapshot", "restore", "-key-file", self.key_file, self.place if which == "newest" else self._saved[0])
         if changed := not_recovered(before, self._essentials()):
             raise Broken(COMMAND, f"a restore has changed {changed}")
         self._saved_key = self._saved_key if which == "newest" else b""
+        self.check_fencing()
         self.check_outcasts()
 
     def off(self, name):
@@ -243,6 +278,55 @@ class Years:
             self.on(name)
         self._wait_until_admitted(machine)
 
+    def damage(self, name, path, how):
+        """Rule 10: the machine starts with a damaged file. If it must exit, the operator has a copy of the file."""
+        if name not in self.machines or not self._choose_desk() or not (file := self.machines[name].data / path).exists():
+            return
+        machine = self.machines[name]
+        self.off(name)
+        copy = file.read_bytes()
+        faults.damage(file, how)
+        self.on(name)
+        if path in faults.UNIQUE_FILES:
+            self.site.sleep(1)
+            is_named = isinstance(machine.exit, RostraError) and str(file) in str(machine.exit) and "invitation" in str(machine.exit)
+            require(MENDS, "" if is_named else f"{name} exits with {machine.exit!r}")
+            file.write_bytes(copy)
+            machine.start()
+        self._wait_until_admitted(machine)
+        require(MENDS, f"{path} is still damaged" if file.read_bytes() == faults.DAMAGES[how](copy) else "")
+
+    def lose_backup(self, how):
+        """Rule 8: the newest backup of each server is ``cut`` or ``deleted``."""
+        if not self._is_whole():
+            return
+        self._wait_for_backup()
+        lost = [self._newest_backup_of(each) for each in self._servers]
+        for _, file in lost:
+            if how == "cut":
+                faults.damage(file, how)
+            else:
+                file.unlink()
+        if how == "cut":
+            require(NOTICES, self._passed_over(lost))
+        self.site.sleep(NOTICED_AFTER_S)
+        self._wait_for_backup()
+        for server, (time_s, file) in zip(self._servers, lost, strict=True):
+            require(NOTICES, "" if self._newest_backup_of(server)[0] >= time_s else f"backups passes, but nothing replaces {file.name}")
+
+    def _newest_backup_of(self, server):
+        """The time and the file."""
+        files = self.place.glob(f"dc1-{self.site.logs[-1].cluster_id[:8]}-{server.name}-*.age")
+        return max(((prefix_and_time(each.name)[1], each) for each in files), default=(0, None))
+
+    def _passed_over(self, unreadable):
+        """The recipe must stop and name one of these backups, unless one that was saved by hand is as new."""
+        try:
+            taken = self.place / product.read_backup(self.place, self.key_file)[0]
+        except RostraError as error:
+            return "" if any(file.name in str(error) for _, file in unreadable) else f"the file is not named: {error}"
+        return "" if taken in self._saved and taken.stat().st_mtime >= max(unreadable)[0] else f"the older {taken.name} is taken"
+
     def scale(self, count):
         """Starts replicas, also in place of those that have exited, or kills the newest."""
         if not self._choose_desk():
@@ -254,7 +338,7 @@ class Years:
         while len(self.replicas) > int(count):
             self.replicas.pop().stop()
         while len(self.replicas) < int(count):
-            self.replicas.append(Replica(self.site, [ADDRESSES[each] for each in SERVERS], self.secrets / EDGE_INVITE))
+            self.replicas.append(Replica(self.site, [self._addresses[each] for each in SERVERS], self.secrets / EDGE_INVITE))
             self.replicas[-1].start()
         self.settle()
 
@@ -279,13 +363,15 @@ class Years:
             self._wait_until(COMMAND, lambda: "" if "a cluster exists already" in str(spare.exit) else "-init begins a second cluster")
 
     def lose_all(self, way):
-        """Loses all servers as soon as ``backups`` passes. One begins from the place, and the others ``rejoin`` or are ``removed``. Or all
-        begin ``anew`` with a present ``cluster.json``, and the operator restores the backup."""
+        """Loses all servers as soon as ``backups`` passes. One begins from the place, and the others ``rejoin`` or are ``removed``. If they
+        have ``moved``, they rejoin at new addresses. Or all begin ``anew`` with a present ``cluster.json``, and the operator restores the
+        backup."""
         if way == "anew" and self._is_whole():
             self.export()
         elif way == "anew" or not self._choose_desk():
             return
         self._wait_for_backup()
+        self.check_fencing()  # a holder that the backup lacks
         before, (first, *rest) = self._essentials(), [each.name for each in self._servers]
         newest, is_file_valid = product.read_backup(self.place, self.key_file)[0], self._is_valid_for(first)
         for replica in self.replicas:  # no backup follows them
@@ -293,6 +379,8 @@ class Years:
         for each in self._servers:
             each.lose_disk()
             del self.machines[each.name]
+        if way == "moved":
+            self._move_servers()
         if way == "anew":
             self._begin_anew([first, *rest], newest)
         else:
@@ -300,28 +388,60 @@ class Years:
             self._wait_until(RECOVERS, lambda: "" if self._leader else "the first server does not serve")
         self._check_recovery(before)
         self._choose_desk()
-        if way == "rejoin" and rest and not is_file_valid:
+        self.check_fencing(is_recovered=True)
+        if way == "moved":
+            self._hand_out_addresses()
+        elif way == "rejoin" and rest and not is_file_valid:
             self.export()
         for name in rest:
-            if way == "rejoin":
+            if way in ("rejoin", "moved"):
                 self._install(name)
             elif way == "removed":
                 self._rostra("node", "remove", name)
         self._wait_until_admitted(*self._servers)
         self.check_outcasts()
 
+    def _move_servers(self):
+        """Chooses new addresses. Replicas have the old ones as flags, so they end."""
+        network = next(self.site.numbers)
+        self._addresses |= {name: f"10.2.{network}.{number}" for number, name in enumerate(SERVERS, 1)}
+        while self.replicas:
+            self.replicas.pop().stop()
+
+    def _hand_out_addresses(self):
+        """An export must drop the lost addresses by itself. Each client gets ``-retry-join`` with a new one."""
+        addresses = [self._addresses[each] for each in SERVERS]
+        for flags in ((), ("-servers", ",".join(addresses))):
+            self._rostra("secrets", "export", *flags, self.secrets)
+            named = {each.partition(":")[0] for each in read_cluster_file((self.secrets / "cluster.json").read_bytes()).servers}
+            require(RECOVERS, "" if named and named <= {*addresses} else f"cluster.json names {sorted(named)}")
+        self._hand_out("cluster.json", "invite")
+        for client in (each for each in self.machines.values() if each.name in CLIENTS):
+            client.arguments += [f"-retry-join={each}" for each in addresses]
+            if client.agent is not None:
+                self.off(client.name)
+                client.start()
+
     def _begin_anew(self, servers, newest):
         """The new cluster saves its own backup first. A restore of the place may then ask for a file, but must not take that one."""
+        clients = [each for each in self.machines.values() if _is_present(each)]
+        for client in clients:
+            client.last_answer = ""
         for name in servers:
             self._install(name, expect=str(len(servers)))
         self._wait_until_admitted(*self._servers)
         self.site.sleep(2)
+        note = self.place / f"dc1-{self.site.logs[-1].cluster_id[:8]}-{NOTE_ENDING}"
+        self._wait_until(KNOWS_PAST, lambda: "" if note.exists() else "the place has no note")
+        for client in clients:
+            require(KNOWS_PAST, wrong_refusal(client, is_new_cluster=True))
         self._choose_desk()
         try:
             self._rostra("snapshot", "restore", "-key-file", self.key_file, self.place)
         except Broken as refusal:
             require(RECOVERS, "" if newest in str(refusal) else f"{newest} is not offered: {refusal}")
             self._rostra("snapshot", "restore", "-key-file", self.key_file, self.place / newest)
+        self._wait_until(KNOWS_PAST, lambda: "the note stays after the restore" if note.exists() else "")
 
     def _check_recovery(self, before):
         """The new servers have their own records, and the first one has made a management token."""
@@ -377,6 +497,13 @@ class Years:
         """Rule 4."""
         for name, machine in self.machines.items() if self._leader else ():
             require(GRANTS, wrong_policies(name, {self._given[machine]} & set(self._policies), self._leader.state.access))
+
+    def check_fencing(self, *, is_recovered=False):
+        """Rule 6, with a new holder. ``LockIndex`` only counts after a total loss, because a restore of an own backup sets it back."""
+        self._wait_until(RETURNS, lambda: "" if self._leader and self._leader.state.nodes.get(self._leader.machine.name) else "no leader")
+        held = self.site.wait_for(product.hold_lock(self._leader, b"lock", _token_in(self.secrets / "admin.env")))
+        require(FENCES, not_above(held, self._holders, ("modify_index", "lock_index") if is_recovered else ("modify_index",)))
+        self._holders.append(held)
 
     # The operator's routine
 
@@ -495,12 +622,12 @@ class Years:
             self.export()
 
     def _common_arguments(self, machine):
-        joins = (f"-retry-join={ADDRESSES[each]}" for each in SERVERS)
+        joins = (f"-retry-join={self._addresses[each]}" for each in SERVERS)
         return ["-node", machine.name, "-bind", machine.address, "-data-dir", str(machine.data), *joins]
 
     def _install(self, name, *, expect="3", begin=(), is_cut_off=False):
         """Starts a machine with an empty disk."""
-        machine = self.machines[name] = Machine(self.site, name, ADDRESSES[name])
+        machine = self.machines[name] = Machine(self.site, name, self._addresses[name])
         machine.folder.mkdir()
         self._hand_out()
         file = machine.folder / self._file_for(name)
