@@ -15,8 +15,9 @@ STANDARD_INPUT = ("-", "/dev/stdin")
 
 
 class Source(NamedTuple):
-    """The bytes of the plain file. A pipe and a sealed file have no ``size``."""
+    """The bytes of the plain file. ``name`` says which one it is. A pipe and a sealed file have no ``size``."""
 
+    name: str
     parts: Iterator[bytes]
     size: int | None
     is_sealed: bool = False
@@ -44,7 +45,8 @@ def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]
 
         with closing(parts()) as each:
             whole, is_sealed = peek_seal(each)
-            yield Source(keys.unsealed(stored.name, whole), None, is_sealed) if is_sealed else Source(whole, stored.size)
+            name = path if path in STANDARD_INPUT else stored.name
+            yield Source(name, keys.unsealed(stored.name, whole), None, is_sealed) if is_sealed else Source(name, whole, stored.size)
 
 
 def _standard_input(name: str) -> StoredBackup:

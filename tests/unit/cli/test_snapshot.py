@@ -85,6 +85,19 @@ def test_a_refused_restore_says_why(agent: FakeAgent, rostra: Rostra, file: Path
     agent.answers["PUT /v1/snapshot"] = (400, "the snapshot is damaged")
     outcome = rostra("snapshot", "restore", str(file))
     assert (outcome.code, outcome.err) == (1, "Error restoring snapshot: Unexpected response code: 400 (the snapshot is damaged)\n")
+    assert rostra("snapshot", "restore", str(file.parent)).err.endswith(f"; read from {file}\n")
+    agent.answers["PUT /v1/snapshot"] = (403, "Permission denied")
+    assert str(file) not in rostra("snapshot", "restore", str(file)).err
+
+
+@pytest.mark.parametrize("length", [40, -1])
+def test_restore_names_a_file_whose_seal_is_cut_off(agent: FakeAgent, rostra: Rostra, file: Path, length: int) -> None:
+    agent.answers["PUT /v1/snapshot"] = b""
+    key_file = file.with_name("key")
+    recipient = rostra("snapshot", "keygen", str(key_file)).out.strip()
+    file.write_bytes(b"".join(seal([snapshot()], recipient))[:length])
+    outcome = rostra("snapshot", "restore", f"-key-file={key_file}", str(file.parent))
+    assert (outcome.code, "damaged" in outcome.err, outcome.err.count(str(file))) == (1, True, 1)
 
 
 def test_inspect_shows_what_the_file_is_of(rostra: Rostra, file: Path) -> None:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack
+from http import HTTPStatus
 
 import msgspec
 
-from rostra.cli.flags import Parser, add_server_flags
-from rostra.cli.http_api import Api
+from rostra.cli.flags import Namespace, Parser, add_server_flags
+from rostra.cli.http_api import Api, Query, Refused
 from rostra.cli.output import Progress, complain, print_line
 from rostra.cli.snapshot_files import add_key_flag, snapshot_file
+from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.records import KINDS, REVIVABLE, Restored, RestoreProgress
 from rostra.common.model.access import BindingRule
 from rostra.errors import BadRequest, Unavailable
@@ -53,8 +55,7 @@ def run(arguments: Sequence[str]) -> None:
         raise BadRequest("Missing FILE argument")
     named = {row.flag: names for row in REVIVABLE.values() if (names := getattr(options, row.flag.replace("-", "_")))}
     query = {"progress": "", **({"revive-tokens": ""} if options.revive_tokens else {}), **named}
-    with snapshot_file(options.arguments[0], "Sending", options.key_file) as source:
-        restored = _follow(Api(options).upload("/v1/snapshot", "restoring snapshot", source.parts, source.size, query))
+    restored = _send(options, query)
     for each in restored.findings:
         complain(str(each))
     if restored.unlisted:
@@ -70,6 +71,23 @@ def run(arguments: Sequence[str]) -> None:
     for name in restored.revived:
         print_line(f"Revived {name}")
     print_line("Restored snapshot")
+
+
+def _send(options: Namespace, query: Query) -> Restored:
+    """Restores the file. If the command has chosen it from a folder, a refusal names it."""
+    name = options.arguments[0]
+    try:
+        with snapshot_file(name, "Sending", options.key_file) as source:
+            name = source.name
+            return _follow(Api(options).upload("/v1/snapshot", "restoring snapshot", source.parts, source.size, query))
+    except BadSnapshot as error:
+        if name == options.arguments[0] or name in str(error):
+            raise
+        raise BadRequest(f"{error}; read from {name}") from None
+    except Refused as error:
+        if name == options.arguments[0] or error.code != HTTPStatus.BAD_REQUEST:
+            raise
+        raise BadRequest(f"{error}; read from {name}") from None
 
 
 def _follow(answer: Iterable[bytes]) -> Restored:
