@@ -4,8 +4,9 @@
   its nodes, it needs the record of a server.
 - A server is removed only if Raft has lost contact with it *and* gossip says that it left or failed. A server that gossip does not know
   counts as failed when its time for rejoining is over (``absences``).
-- A failed server may return. So it stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
-- A node that returns with another store (a wiped disk) is another member. The old member is removed when the new one is ready to vote.
+- A failed voter may return. So it stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
+- A node that returns with another store (a wiped disk) is another member. The old voter is removed when the new member is ready to vote.
+  An old learner is removed as soon as Raft has lost it and another store of its node answers.
 
 ``decide`` is pure.
 """
@@ -120,6 +121,8 @@ def decide(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
                 return Change(ChangeKind.PROMOTE, learner, "stable")
             if is_lost(former):
                 return Change(ChangeKind.REMOVE, former, "its node has another store")
+        if is_lost(learner) and any(each.node_id == learner.node_id and _answers(each, seen) for each in members):
+            return Change(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
     change = _found_by_gossip(seen)
     if change is not None:
         return change
@@ -129,9 +132,17 @@ def decide(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
 
 
 def _is_ready_to_vote(learner: RaftMember, seen: Situation, settings: AutopilotConfiguration) -> bool:
-    since = seen.stable_since.get(store_of(learner))
+    since = seen.stable_since.get(store_of(learner)) if _answers(learner, seen) else None
     behind = seen.last_index - (learner.match_index or 0)
     return since is not None and seen.now - since >= settings.server_stabilization_time_s and behind <= settings.max_trailing_logs
+
+
+def _answers(member: RaftMember, seen: Situation) -> bool:
+    """Whether the store is known to run. ``is_lost`` is not enough: a leader counts the silence of a member from the election on, or from
+    when it was added. Only an acknowledged entry shows that it has answered."""
+    if member.voter and member.node_id == seen.configuration.leader_id:
+        return True
+    return bool(member.match_index) and not is_lost(member)
 
 
 def _found_by_gossip(seen: Situation) -> Change | None:
@@ -148,7 +159,7 @@ def _found_by_gossip(seen: Situation) -> Change | None:
                 return Change(ChangeKind.ADD, found, "found by gossip")
         elif len(known) == 1 and (known[0].address, known[0].node_name) != (address, server.name):
             return Change(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)
-        elif len(known) == 1 and node_id != seen.configuration.leader_id and is_lost(known[0]):
+        elif node_id != seen.configuration.leader_id and all(map(is_lost, known)):
             return Change(ChangeKind.LOOK, found, "gossip shows it alive, and raft does not hear it")
     return None
 
@@ -164,7 +175,11 @@ def _removal(seen: Situation, settings: AutopilotConfiguration) -> Change | None
         if server is not None and server.status is MemberStatus.LEFT and remaining >= 1:
             return Change(ChangeKind.REMOVE, member, "it left")
         failed = member.node_id in seen.overdue if server is None else server.status is MemberStatus.FAILED
-        if failed and settings.cleanup_dead_servers and remaining >= max(settings.min_quorum, KEEP_VOTERS):
+        if not failed or not settings.cleanup_dead_servers:
+            continue
+        if not member.voter:
+            return Change(ChangeKind.REMOVE, member, "it failed, and has no vote")
+        if remaining >= max(settings.min_quorum, KEEP_VOTERS):
             return Change(ChangeKind.REMOVE, member, "it failed, and enough others remain")
     return None
 

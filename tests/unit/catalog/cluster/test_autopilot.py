@@ -182,6 +182,70 @@ def test_the_old_store_of_a_node_goes_when_the_new_one_is_ready_to_vote_in_its_p
     assert (change.kind, change.member.store_id) == (ChangeKind.PROMOTE, "second")
 
 
+def settle(members: list[RaftMember], running: str | None) -> list[tuple[str, bool]]:
+    """Makes the changes for node 3 until none is due, and returns its stores with their votes. It runs on that store, or has failed."""
+    servers = [*ALL[:2], server("3", MemberStatus.ALIVE if running else MemberStatus.FAILED)]
+    stores = {each.store_id: each.voter for each in members}
+    for _ in range(10):
+        own = [raft("3", store=store, voter=voter, contact_ms=10 if store == running else LOST) for store, voter in stores.items()]
+        change = decided([raft("1"), raft("2"), *own], servers, stable={("3", running): NOW - 10} if running else {})
+        if change is None:
+            return list(stores.items())
+        assert change.member.node_id == "3"
+        if change.kind is ChangeKind.LOOK:
+            stores.setdefault(running, False)
+        elif change.kind is ChangeKind.PROMOTE:
+            assert not any(stores.values()), "a node has one vote"
+            stores[change.member.store_id] = True
+        else:
+            assert change.kind is ChangeKind.REMOVE
+            assert change.member.store_id != running
+            assert not stores.pop(change.member.store_id) or running in stores, "a voter goes only for its replacement"
+    raise AssertionError(f"the changes do not end: {stores}")
+
+
+@pytest.mark.parametrize("voter", [True, False])
+@pytest.mark.parametrize("learners", ["b", "bd", "bdf"])
+@pytest.mark.parametrize("running", "abcg")
+def test_a_node_ends_with_the_store_that_runs_however_many_it_has_lost(voter: bool, learners: str, running: str) -> None:
+    """The store is a new one, or an old one that was put back. The first voter may be removed already."""
+    members = [raft("3", store="a", voter=voter), *(raft("3", store=store, voter=False) for store in learners)]
+    assert settle(members, running) == [(running, True)]
+
+
+@pytest.mark.parametrize("voter", [True, False])
+def test_learners_that_fail_are_removed_and_the_voter_stays(voter: bool) -> None:
+    members = [raft("3", store="a", voter=voter), raft("3", store="b", voter=False), raft("3", store="c", voter=False)]
+    assert settle(members, None) == ([("a", True)] if voter else [])
+
+
+def test_a_failed_learner_stays_without_the_cleanup() -> None:
+    members, servers = [*THREE, raft("4", voter=False, contact_ms=LOST)], [*ALL, server("4", MemberStatus.FAILED)]
+    assert decided(members, servers, settings=replace(SETTINGS, cleanup_dead_servers=False)) is None
+
+
+def test_a_learner_that_is_only_silent_is_not_removed() -> None:
+    change = decided([*THREE[:2], raft("3", contact_ms=LOST), raft("3", voter=False, store="second", contact_ms=LOST)], ALL)
+    assert change is not None
+    assert change.kind is ChangeKind.LOOK
+
+
+def test_a_store_that_has_not_answered_this_leader_replaces_no_other() -> None:
+    """After an election, and after it is added, a dead store looks as if it had just been heard."""
+    old = [raft("3", contact_ms=LOST), raft("3", voter=False, store="second", contact_ms=LOST)]
+    unheard = raft("3", voter=False, store="third", match=0)
+    assert decided([*THREE[:2], *old, unheard], ALL, stable={("3", "third"): NOW - 10}) is None
+
+
+def test_a_new_leader_removes_the_old_learner_of_its_own_node_and_never_itself() -> None:
+    members = [raft("1", contact_ms=None), *THREE[1:]]
+    assert decided([*members, raft("1", voter=False, store="second", match=0)], ALL, stable={("1", "second"): NOW - 10}) is None
+    old = raft("1", voter=False, store="second", match=0, contact_ms=LOST)
+    change = decided([*members, old], ALL)
+    assert change is not None
+    assert (change.kind, change.member) == (ChangeKind.REMOVE, old)
+
+
 def test_a_server_that_leaves_is_not_taken_in_again_while_gossip_still_shows_it_alive() -> None:
     departures = Departures()
     alive = {each.tags["id"]: each for each in ALL}
