@@ -113,3 +113,31 @@ def test_a_server_whose_log_is_gone_is_a_new_member_and_the_old_one_is_removed(s
 
     eventually(replaced, 60, "the new store votes in the place of the old one")
     eventually(lambda: "before" in {node["Node"] for node in original.api.get("/v1/catalog/nodes?stale").json()}, 30)
+
+
+def test_a_server_that_loses_its_log_again_before_it_votes_is_taken_in(servers: Servers, original: Server) -> None:
+    leader = servers.wait_for_leader()
+    other = next(server for server in servers.all if server not in (leader, original))
+    node_id, other_id = (each.api.get("/v1/agent/self").json()["Config"]["NodeID"] for each in (original, other))
+
+    def stores() -> dict[str, bool]:
+        return {member.store_id: member.voter for member in raft_members(leader) if member.node_id == node_id}
+
+    def promote_after(duration: str) -> None:
+        path = "/v1/operator/autopilot/configuration"
+        settings = leader.api.get(path).json() | {"ServerStabilizationTime": duration}
+        eventually(lambda: leader.api.put(path, settings).is_success, 30)
+
+    promote_after("1h")
+    (voter,) = former = set(stores())
+    for loss in range(3):
+        original.kill()
+        shutil.rmtree(original.data / "consensus")
+        if loss == 2:
+            eventually(lambda: leader.api.ask("POST", f"/v1/operator/raft/transfer-leader?id={other_id}").is_success, 30)
+        original.start()
+        eventually(lambda: len(now := stores()) == 2 and set(now) & former == {voter}, 60, "the new store is the only learner")
+        former.update(stores())
+    promote_after("1s")
+    eventually(lambda: list(stores().values()) == [True] and voter not in stores(), 60, "the last store votes")
+    assert original.api.get("/v1/catalog/nodes?stale").json()
