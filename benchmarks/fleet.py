@@ -10,24 +10,31 @@ import itertools
 import json
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
 import fleet_data as data
-from fleet_cluster import Fleet
-from fleet_load import Connection, Door, Http, Request, send_all, watch
-from fleet_operations import Draw, Names, Traffic, unasked_names, watched
+from fleet_cluster import Fleet, processor_s
+from fleet_load import Connection, Door, Http, Request, Sender, send_all, senders, watch
+from fleet_operations import Draw, Names, Traffic, unasked_names, watched, with_gzip
 
 REST_S: Final = 3.0
 CHANGES_A_SECOND: Final = 50
 CONNECTIONS: Final = 16
-ROUNDS: Final = 3
-"""The unasked names last for so many, and DNS from cold needs a server for each."""
+ROUNDS: Final = 15
+"""Pairs of samples in a row. The unasked names last for so many."""
+SERVERS: Final = 3
+PAUSE_S: Final = 0.06
+"""After a lone write. It is longer than the ``max_delay_s`` of rostra's leader, which batches the messages of a quicker series."""
+RESTARTS: Final = 12
+"""Of Consul's client, until it uses the leader."""
+DNS_CACHE: Final = {"dns_config": {"use_cache": True}}
 WARM_AFTER: Final = 3
 """Requests for a name."""
+_GREETING: Final = data.http("GET", "/v1/status/leader", token="")
 
 
 @dataclass
@@ -38,8 +45,15 @@ class Side:
     sessions: list[str] = field(default_factory=list)
     rest: float = 0.0
     unasked: Names = field(default_factory=unasked_names)
-    dns_passes: Counter[str] = field(default_factory=Counter)
+    dns_passes: Counter[int] = field(default_factory=Counter)
+    """By round."""
+    rows_at_follower: int = 0
+    """Rows at whose start the client used a follower."""
     seeds: Iterator[int] = field(default_factory=lambda: itertools.count(2))
+
+    @property
+    def is_consul(self) -> bool:
+        return self.fleet.name == "consul"
 
     def traffic(self, names: Names | None = None, *, uniform: bool = False) -> Traffic:
         return Traffic(next(self.seeds), self.sessions, uniform=uniform, tokens=self.fleet.access, names=names)
@@ -61,10 +75,39 @@ async def prepare(side: Side) -> None:
     side.rest = min(shares)
 
 
+async def keep_at_leader(side: Side, settings: Mapping[str, object] | None = None) -> None:
+    """Restarts Consul's client until it has ``settings`` and uses the leader, as rostra's does in so small a cluster.
+
+    Consul's client takes any server, and another one every few minutes. A follower passes each read on, which costs half as much again.
+    """
+    if not side.is_consul:
+        return
+    for _ in range(RESTARTS):
+        if side.fleet.client_settings == (settings or {}) and await _uses_leader(side):
+            return
+        await asyncio.to_thread(side.fleet.restart_client, settings or {})
+    side.rows_at_follower += not await _uses_leader(side)
+
+
+async def _uses_leader(side: Side) -> bool:
+    """The server that the client uses answers stale reads itself, so it takes the most processor time for them."""
+    fleet = side.fleet
+    read = data.http("GET", f"/v1/kv/{data.key(0)}?stale", token=fleet.agents[0].token)
+    before = {agent.host: processor_s(agent) for agent in fleet.agents[:SERVERS]}
+    await send_all(fleet.door(), itertools.repeat(read, 100), 1)
+    busiest = max(fleet.agents[:SERVERS], key=lambda agent: processor_s(agent) - before[agent.host])
+    return busiest.host == fleet.door(of_leader=True).host
+
+
+def turns(count: int, rounds: int = ROUNDS) -> Iterator[tuple[int, int]]:
+    """The round and the side of each sample. The sides take turns, and go first in turn."""
+    return ((number, which) for number in range(rounds) for which in range(count)[:: -1 if number % 2 else 1])
+
+
 @asynccontextmanager
 async def watchers(side: Side, door: Door) -> AsyncIterator[None]:
     """The blocking queries of the mix. At the end, a change of each watched name answers them. Closing their connections is not enough:
-    Consul keeps such queries for minutes, and the writes of later rounds would pay for their answers."""
+    Consul keeps such queries for minutes, and the writes of later rows would pay for their answers."""
     traffic, starting, ending = side.traffic(), asyncio.Semaphore(CONNECTIONS), asyncio.Event()
     services, keys = watched()
     async with asyncio.TaskGroup() as group:
@@ -114,6 +157,11 @@ class Case:
     uniform: bool = False
     connections: int = CONNECTIONS
     background: Callable[[Side, Door], AbstractAsyncContextManager[None]] = lambda side, door: nullcontext()
+    """Runs during each sample."""
+    is_watched: bool = False
+    """Whether the blocking queries of the mix are open during the row."""
+    consul_settings: Mapping[str, object] | None = None
+    """For Consul's client."""
 
     @property
     def unit(self) -> str:
@@ -121,7 +169,7 @@ class Case:
 
     async def warm_up(self, side: Side, seconds: float) -> None:
         """A short round that does not count."""
-        await self.sample(side, 0, seconds / 3)
+        await self.sample(side, 0, seconds)
 
     async def sample(self, side: Side, round_number: int, seconds: float) -> float:
         return await self._measure(side, _for_seconds(seconds, partial(self.draw, self._traffic(side))))
@@ -131,11 +179,28 @@ class Case:
 
     async def _measure(self, side: Side, requests: Iterator[Request], door: Door | None = None) -> float:
         door = door or side.fleet.door(of_leader=self.rate or self.at_leader)
-        async with self.background(side, door):
+        async with self.background(side, door), senders(door, self.connections) as opened:
+            await asyncio.gather(*(sender.ask(_GREETING) for sender in opened))  # the agent has accepted each connection
             began, used_s = time.monotonic(), side.fleet.processor_s()
-            count = await send_all(door, requests, self.connections)
+            count = sum(await asyncio.gather(*(self._send(sender, requests) for sender in opened)))
             took_s, used_s = time.monotonic() - began, side.fleet.processor_s() - used_s
         return count / took_s if self.rate else (used_s - side.rest * took_s) / count * 1e6
+
+    async def _send(self, sender: Sender, requests: Iterator[Request]) -> int:
+        return await sender.send(requests)
+
+
+@dataclass(frozen=True)
+class Paused(Case):
+    """A pause follows each request, and belongs to its processor time."""
+
+    async def _send(self, sender: Sender, requests: Iterator[Request]) -> int:
+        count = 0
+        for request in requests:
+            count += 1
+            await sender.ask(request)
+            await asyncio.sleep(PAUSE_S)
+        return count
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -157,7 +222,10 @@ class Cold(Case):
 
 @dataclass(frozen=True, kw_only=True)
 class EarlyDns(Case):
-    """Asks a server for every service of the first set, ``passes`` times, after it was asked ``before`` times. Each round has its own."""
+    """Asks a server for services of the first set, ``passes`` times, after it was asked ``before`` times.
+
+    The rounds take the servers in turn, and divide the services so that each server is asked for all.
+    """
 
     before: int
     passes: int
@@ -166,10 +234,12 @@ class EarlyDns(Case):
         pass
 
     async def sample(self, side: Side, round_number: int, seconds: float) -> float:
-        door, traffic = side.fleet.door_at(side.fleet.agents[round_number].host), side.traffic()
-        questions = [traffic.dns(number) for number in traffic.rng.sample(range(data.SERVICES), data.SERVICES)]
-        await send_all(door, iter(questions * (self.before - side.dns_passes[door.host])), self.connections)
-        side.dns_passes[door.host] = self.before + self.passes
+        part, server = divmod(round_number, SERVERS)
+        door, traffic = side.fleet.door_at(side.fleet.agents[server].host), side.traffic()
+        questions = [traffic.dns(number) for number in range(part, data.SERVICES, ROUNDS // SERVERS)]
+        traffic.rng.shuffle(questions)
+        await send_all(door, iter(questions * (self.before - side.dns_passes[round_number])), self.connections)
+        side.dns_passes[round_number] = self.before + self.passes
         return await self._measure(side, iter(questions * self.passes), door)
 
 
@@ -214,20 +284,39 @@ def _on_new_connection(traffic: Traffic) -> Http:
     return _alone(traffic.read_key())
 
 
+def _repeated_health(traffic: Traffic) -> Http:
+    """Ten services with one to three instances, as in the rows of first reads."""
+    return traffic.health(100 + traffic.rng.randrange(10))
+
+
 CASES: Final[Sequence[Case]] = (  # the cold ones first: the others ask for any name
     EarlyDns("DNS of 3,000 services, cold", Traffic.dns, rate=True, before=0, passes=1),
     EarlyDns("DNS of 3,000 services, second and third time", Traffic.dns, rate=True, before=1, passes=2),
-    Cold("a first DNS question at a server", Traffic.dns, at_leader=True, share=0.008),
-    Cold("a first DNS question through a client", Traffic.dns, share=0.008),
-    Cold("a first read of health at a server", Traffic.health, at_leader=True, share=0.004),
-    Cold("keys, cold", Traffic.read_key, rate=True, share=0.035),
-    Cold("lists, cold", Traffic.list_folder, rate=True, share=0.012),
-    Cold("keys on new connections, cold", _on_new_connection, rate=True, share=0.014),
-    Cold("puts, cold", Traffic.write_key, rate=True, share=0.01),
-    Cold("health, cold", Traffic.health, rate=True, share=0.004),
-    Cold("the mix, cold", Traffic.mix, background=watchers, share=0.009),
+    Cold("a first DNS question at a server", Traffic.dns, at_leader=True, share=0.0013),
+    Cold("a first DNS question through a client", Traffic.dns, share=0.0012),
+    Cold("a first read of health at a server", Traffic.health, at_leader=True, share=0.0014),
+    Cold("a first read of health at a server, with gzip", with_gzip(Traffic.health), at_leader=True, share=0.001),
+    Cold("a first read of health through a client", Traffic.health, share=0.0012),
+    Cold("a lone first read of health through a client", Traffic.health, connections=1, share=0.0004),
+    Cold("keys, cold", Traffic.read_key, rate=True, share=0.007),
+    Cold("lists, cold", Traffic.list_folder, rate=True, share=0.0028),
+    Cold("keys on new connections, cold", _on_new_connection, rate=True, share=0.003),
+    Cold("puts, cold", Traffic.write_key, rate=True, share=0.0015),
+    Cold("the mix, cold", Traffic.mix, is_watched=True, share=0.002),
+    Case("a key at a server", Traffic.read_key, at_leader=True, uniform=True),
+    Case("a key at a server, with gzip", with_gzip(Traffic.read_key), at_leader=True, uniform=True),
+    Case("a folder at a server", Traffic.list_folder, at_leader=True, uniform=True),
+    Case("a folder at a server, with gzip", with_gzip(Traffic.list_folder), at_leader=True, uniform=True),
+    Case("a key through a client", Traffic.read_key, uniform=True),
+    Case("a key through a client, with gzip", with_gzip(Traffic.read_key), uniform=True),
+    Case("repeated health at a server", _repeated_health, at_leader=True),
     Case("a lone read", Traffic.read_key, connections=1),
-    Case("a lone write", Traffic.write_key, connections=1),
+    Paused("a lone write after a pause", Traffic.write_key, connections=1),
+    Case("a series of writes on one connection", Traffic.write_key, connections=1),
+    Case("popular health through a client", lambda traffic: traffic.health(0, token=0)),
+    Case("popular health through a client, `?cached`", lambda traffic: traffic.health(0, "?cached", token=0)),
+    Case("popular DNS through a client", lambda traffic: traffic.dns(0)),
+    Case("popular DNS through a client, `use_cache`", lambda traffic: traffic.dns(0), consul_settings=DNS_CACHE),
     Case("status", Traffic.status, rate=True),
     Warm("keys, warm", Traffic.read_key, rate=True, reads=[Traffic.read_key]),
     Warm("lists, warm", Traffic.list_folder, rate=True, reads=[Traffic.list_folder]),
@@ -237,7 +326,7 @@ CASES: Final[Sequence[Case]] = (  # the cold ones first: the others ask for any 
     Warm("health, warm", Traffic.health, rate=True, reads=[Traffic.health]),
     Case("DNS of a popular service", lambda traffic: traffic.dns(0), rate=True),
     Case("health of 500 changing instances", Traffic.health_under_change, rate=True, background=changes),
-    Warm("the mix, warm", Traffic.mix, background=watchers, reads=[Traffic.read_key, Traffic.list_folder, Traffic.health, Traffic.dns]),
+    Warm("the mix, warm", Traffic.mix, is_watched=True, reads=[Traffic.read_key, Traffic.list_folder, Traffic.health, Traffic.dns]),
 )
 MORE: Final[Sequence[Case]] = (
     Case("health of 300, new filters", Traffic.new_filter),
@@ -259,10 +348,15 @@ MORE: Final[Sequence[Case]] = (
 
 
 async def compare(case: Case, sides: Sequence[Side], seconds: float) -> list[list[float]]:
-    """Returns the samples of each side. The sides take turns, and go first in turn."""
+    """Returns the samples of each side."""
     samples: list[list[float]] = [[] for _ in sides]
-    await asyncio.gather(*(case.warm_up(side, seconds) for side in sides))
-    for number in range(ROUNDS):
-        for which in range(len(sides))[:: -1 if number % 2 else 1]:
+    async with AsyncExitStack() as stack:
+        for side in sides:
+            if not (case.rate or case.at_leader):
+                await keep_at_leader(side, case.consul_settings)
+        await asyncio.gather(*(case.warm_up(side, seconds) for side in sides))
+        for side in sides if case.is_watched else ():
+            await stack.enter_async_context(watchers(side, side.fleet.door()))
+        for number, which in turns(len(sides)):
             samples[which].append(await case.sample(sides[which], number, seconds))
     return samples

@@ -12,8 +12,7 @@ from contextlib import ExitStack, closing
 from typing import Final
 
 import fleet_data as data
-import psutil
-from fleet_cluster import PORTS, Fleet, processor_s
+from fleet_cluster import PORTS, Fleet, memory_mb, processor_s
 
 from tests.support.consul import Agent
 
@@ -34,38 +33,43 @@ def first_answer_ms(fleets: Sequence[Fleet]) -> Samples:
     for _ in range(STARTS + 1):
         for fleet, own in zip(fleets, samples, strict=True):
             with fleet.start_agent(NUMBER) as agent:
-                _wait_for_answer(agent)
+                wait_for_answer(agent)
                 own.append(processor_s(agent) * 1000)
     return [own[1:] for own in samples]
 
 
 class Clients:
-    """A new client agent of each fleet. They start at the first use, and run until ``stack`` is closed."""
+    """A new client agent of each fleet. They start with ``start`` or at the first use, and run until ``stack`` is closed."""
 
     def __init__(self, fleets: Sequence[Fleet], stack: ExitStack, rest_s: float) -> None:
         self._fleets = fleets
         self._stack = stack
         self._rest_s = rest_s
         self._agents: list[Agent] = []
+        self._settled_at = 0.0
 
-    def _running(self) -> list[Agent]:
+    def start(self) -> None:
+        """Lets them settle while other rows are measured."""
         if not self._agents:
             self._agents = [self._stack.enter_context(fleet.start_agent(NUMBER + 1)) for fleet in self._fleets]
             for agent in self._agents:
-                _wait_for_answer(agent)
-            time.sleep(self._rest_s)
+                wait_for_answer(agent)
+            self._settled_at = time.monotonic() + self._rest_s
+
+    def running(self) -> list[Agent]:
+        self.start()
+        time.sleep(max(0.0, self._settled_at - time.monotonic()))
         return self._agents
 
     def rest_ms(self) -> Samples:
         """Processor time in each second. It is one long sample, so that it includes slow timers."""
-        agents = self._running()
+        agents = self.running()
         began, before = time.monotonic(), [processor_s(agent) for agent in agents]
         time.sleep(self._rest_s)
         return [[(processor_s(agent) - used) / (time.monotonic() - began) * 1000] for agent, used in zip(agents, before, strict=True)]
 
     def memory_mb(self) -> Samples:
-        """Resident, with the pages of its program and libraries."""
-        return [[psutil.Process(agent.process.pid).memory_info().rss / 1e6] for agent in self._running()]
+        return [[memory_mb(agent)] for agent in self.running()]
 
     def members_ms(self) -> Samples:
         return self._command_ms(["members"], "agent-0")
@@ -77,7 +81,7 @@ class Clients:
         """By the clock on the wall. The first run does not count."""
         samples: Samples = [[] for _ in self._fleets]
         for _ in range(COMMAND_RUNS + 1):
-            for fleet, agent, own in zip(self._fleets, self._running(), samples, strict=True):
+            for fleet, agent, own in zip(self._fleets, self.running(), samples, strict=True):
                 command = [*fleet.program.command, *words]
                 environment = {**os.environ, "CONSUL_HTTP_ADDR": agent.http_address, "CONSUL_HTTP_TOKEN": agent.token}
                 own.append(_run_ms(command, environment, expected))
@@ -98,7 +102,7 @@ def _run_ms(command: Sequence[str], environment: Mapping[str, str], expected: st
     return took_s * 1000
 
 
-def _wait_for_answer(agent: Agent) -> None:
+def wait_for_answer(agent: Agent) -> None:
     """Tries often while the port is closed, which costs the agent nothing, and seldom once it refuses requests."""
     end, headers = time.monotonic() + LIMIT_S, {"X-Consul-Token": agent.token} if agent.token else {}
     while time.monotonic() < end and agent.process.poll() is None:

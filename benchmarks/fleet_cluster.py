@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import json
+import random
 import shutil
 import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -43,6 +44,10 @@ class Fleet:
     access: bool
     start_agent: Callable[[int], AbstractContextManager[Agent]]
     """Runs the agent with a number; from 4 on, a further client. It does not wait for an answer."""
+    restart_client: Callable[[Mapping[str, object]], None]
+    """Replaces the client by a new process that has these further settings, and waits until it serves."""
+    client_settings: dict[str, object] = field(default_factory=dict)
+    """The further settings of the present client."""
 
     @property
     def name(self) -> str:
@@ -61,8 +66,13 @@ class Fleet:
 
     def memory_mb(self) -> list[float]:
         """Anonymous resident memory of each agent."""
-        each = [psutil.Process(agent.process.pid).memory_info() for agent in self.agents]
-        return [(memory.rss - memory.shared) / 1e6 for memory in each]
+        return list(map(memory_mb, self.agents))
+
+
+def memory_mb(agent: Agent) -> float:
+    """Anonymous resident memory: without the pages of program files, which processes share and the kernel can drop."""
+    memory = psutil.Process(agent.process.pid).memory_info()
+    return float(memory.rss - memory.shared) / 1e6
 
 
 def processor_s(agent: Agent) -> float:
@@ -80,19 +90,27 @@ def running_fleet(program: Program, folder: Path, network: str, stages: Stages =
     def host(number: int) -> str:
         return f"{network}.{program.hosts + number}"
 
-    def start(number: int) -> AbstractContextManager[Agent]:
+    def start(number: int, further: Mapping[str, object] | None = None) -> AbstractContextManager[Agent]:
         file = folder / f"{number}.json"
-        file.write_text(json.dumps(agent_settings(folder, number, [host(each) for each in range(3)], access)))
+        file.write_text(json.dumps({**agent_settings(folder, number, [host(each) for each in range(3)], access), **(further or {})}))
         return running_consul(f"-config-file={file}", node=f"agent-{number}", host=host(number), ports=PORTS,
                               token=data.MANAGEMENT if access else "", ready=None, program=program.command)  # fmt: skip
 
-    with ExitStack() as stack:
-        agents = [stack.enter_context(start(number)) for number in range(4)]
+    def restart_client(further: Mapping[str, object]) -> None:
+        client_stack.close()
+        joined = {"retry_join": random.sample([host(each) for each in range(3)], 3)}  # Consul's choice of a server depends on it
+        agents[-1] = client_stack.enter_context(start(3, {**joined, **further}))
+        fleet.client_settings.clear()
+        fleet.client_settings.update(further)
+        eventually(lambda: is_ready(agents[-1]), START_S, f"the client of {program.name} serves again")
+
+    with ExitStack() as stack, ExitStack() as client_stack:
+        agents = [*(stack.enter_context(start(number)) for number in range(3)), client_stack.enter_context(start(3))]
         for agent in agents:
             eventually(lambda agent=agent: is_ready(agent), START_S, f"{program.name} at {agent.host} serves")  # type: ignore[misc]
         tls = ssl.create_default_context(cafile=folder / "consul-agent-ca.pem")
         tls.check_hostname = False
-        fleet = Fleet(program, agents, tls, access, start)
+        fleet = Fleet(program, agents, tls, access, start, restart_client)
         if not filled.exists():
             for name, requests in stages():
                 if access or name not in data.ACCESS_STAGES:

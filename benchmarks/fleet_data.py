@@ -16,7 +16,7 @@ from fleet_load import Http
 
 NODES: Final = 1000
 SERVICES = 3000
-SERVICE_SETS: Final = 4
+SERVICE_SETS: Final = 5
 """So many times ``SERVICES`` are stored. Only cold rows ask for those after the first set."""
 KEYS = 100_000
 TOKENS = 5000
@@ -24,7 +24,7 @@ TEAMS: Final = 100
 """Each has a policy, and a thousand keys in a hundred folders."""
 QUERIES = 200
 TTL_CHECKS: Final = 50
-LARGE: Final = {"wide": 300, "changing": 500}
+LARGE: Final = {"wide": 300, "changing": 500, "wide-health": NODES, "wide-catalog": NODES, "wide-checks": NODES}
 """Further services, and their numbers of instances."""
 VALUE_BYTES: Final = {48: 700, 300: 250, 2000: 48, 20_000: 2}
 """Sizes of values, and how many of a thousand keys have each."""

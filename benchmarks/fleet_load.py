@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import gzip
 import ssl
 import struct
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -65,6 +67,7 @@ class Connection(asyncio.Protocol):
         self._parser = httptools.HttpResponseParser(self)
         self._parts: list[bytes] = []
         self._index = 0
+        self._is_compressed = False
 
     @staticmethod
     async def open(door: Door, *, secure: bool = False) -> Connection:
@@ -92,12 +95,16 @@ class Connection(asyncio.Protocol):
     def on_header(self, name: bytes, value: bytes) -> None:
         if name.lower() == b"x-consul-index":
             self._index = int(value)
+        elif name.lower() == b"content-encoding":
+            self._is_compressed = value == b"gzip"
 
     def on_body(self, part: bytes) -> None:
         self._parts.append(part)
 
     def on_message_complete(self) -> None:
         body, self._parts = b"".join(self._parts), []
+        if self._is_compressed:
+            body, self._is_compressed = gzip.decompress(body), False
         if self._answer is not None and not self._answer.done():
             self._answer.set_result(Answer(self._parser.get_status_code(), self._index, body))
 
@@ -109,15 +116,19 @@ class Resolver(asyncio.DatagramProtocol):
     _answer: asyncio.Future[bytes] | None = None
     _number = 0
 
-    async def ask(self, question: Dns) -> None:
+    async def exchange(self, name: str) -> bytes:
+        """Returns the answer to a question for the addresses of the name, unchecked."""
         self._number = (self._number + 1) % 65536
-        name = b"".join(bytes([len(label)]) + label for label in question.name.encode().split(b"."))
+        labels = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
         self._answer = asyncio.get_running_loop().create_future()
-        self.transport.sendto(struct.pack("!6H", self._number, 0x0100, 1, 0, 0, 0) + name + b"\0\0\1\0\1")
+        self.transport.sendto(struct.pack("!6H", self._number, 0x0100, 1, 0, 0, 0) + labels + b"\0\0\1\0\1")
         async with asyncio.timeout(DNS_RETRY_S):
-            answer = await self._answer
-        first = 12 + len(name) + 5  # the first record; its name is a pointer, or is written out
-        at = first + (2 if answer[first : first + 1] >= b"\xc0" else len(name) + 1) + 10
+            return await self._answer
+
+    async def ask(self, question: Dns) -> None:
+        answer, length = await self.exchange(question.name), len(question.name) + 1
+        first = 12 + length + 5  # the first record; its name is a pointer, or is written out
+        at = first + (2 if answer[first : first + 1] >= b"\xc0" else length + 1) + 10
         if answer[3] & 15 or answer[at : at + 4] not in question.addresses:
             raise WrongAnswer(f"{question.name}: {answer.hex()}")
 
@@ -126,31 +137,60 @@ class Resolver(asyncio.DatagramProtocol):
             self._answer.set_result(data)
 
 
-async def send_all(door: Door, requests: Iterator[Request], connections: int, answered: Callable[[Answer], None] | None = None) -> int:
-    """Returns how many were answered."""
-    return sum(await asyncio.gather(*(_send(door, requests, answered) for _ in range(connections))))
+@dataclass(frozen=True)
+class Sender:
+    """An open HTTP connection and a UDP socket to one agent."""
 
+    door: Door
+    kept: Connection
+    resolver: Resolver
 
-async def _send(door: Door, requests: Iterator[Request], answered: Callable[[Answer], None] | None) -> int:
-    kept, count = await Connection.open(door), 0
-    transport, resolver = await asyncio.get_running_loop().create_datagram_endpoint(Resolver, remote_addr=(door.host, door.dns))
-    resolver.transport = transport
-    try:
+    async def ask(self, request: Request) -> Answer | None:
+        """Returns None for a DNS question."""
+        if isinstance(request, Dns):
+            await self.resolver.ask(request)
+            return None
+        if not request.alone:
+            return await self.kept.ask(request)
+        connection = await Connection.open(self.door, secure=request.secure)
+        try:
+            return await connection.ask(request)
+        finally:
+            connection.transport.close()
+
+    async def send(self, requests: Iterator[Request], answered: Callable[[Answer], None] | None = None) -> int:
+        """Returns how many were answered."""
+        count = 0
         for request in requests:
             count += 1
-            if isinstance(request, Dns):
-                await resolver.ask(request)
-                continue
-            connection = await Connection.open(door, secure=request.secure) if request.alone else kept
-            answer = await connection.ask(request)
-            if request.alone:
-                connection.transport.close()
-            if answered is not None:
+            answer = await self.ask(request)
+            if answered is not None and answer is not None:
                 answered(answer)
-    finally:
-        kept.transport.close()
-        transport.close()
-    return count
+        return count
+
+
+@asynccontextmanager
+async def senders(door: Door, count: int) -> AsyncIterator[list[Sender]]:
+    async with AsyncExitStack() as stack:
+        opened = []
+        for _ in range(count):
+            kept = await Connection.open(door)
+            stack.callback(kept.transport.close)
+            transport, resolver = await asyncio.get_running_loop().create_datagram_endpoint(Resolver, remote_addr=(door.host, door.dns))
+            stack.callback(transport.close)
+            resolver.transport = transport
+            opened.append(Sender(door, kept, resolver))
+        yield opened
+
+
+async def send_all(door: Door, requests: Iterator[Request], connections: int, answered: Callable[[Answer], None] | None = None) -> int:
+    """Returns how many were answered."""
+
+    async def send() -> int:
+        async with senders(door, 1) as (sender,):
+            return await sender.send(requests, answered)
+
+    return sum(await asyncio.gather(*(send() for _ in range(connections))))
 
 
 async def store_all(door: Door, requests: Iterator[Http], connections: int) -> None:

@@ -166,6 +166,16 @@ _KINDS: Final = list(MIX)
 _SUMS: Final = list(itertools.accumulate(MIX.values()))
 
 
+def with_gzip(read: Callable[[Traffic], Http]) -> Draw:
+    """The same read from a client that accepts a compressed answer, as most do by default."""
+
+    def draw(traffic: Traffic) -> Http:
+        request = read(traffic)
+        return request._replace(data=request.data.replace(b"\r\n", b"\r\nAccept-Encoding: gzip\r\n", 1))
+
+    return draw
+
+
 def watched() -> tuple[list[int], list[int]]:
     """The services and the keys of the blocking queries. Popular ones have several."""
     names = Traffic(1, ()).names

@@ -26,12 +26,28 @@ HEADLINES: Final = {
     "read a key": (OPEN, "keys, warm"),
     "write a key": (OPEN, "puts, warm"),
     "processor time of a lone read": (OPEN, "a lone read"),
-    "memory of a client agent": (OPEN, "client agent: memory"),
-    "memory of a large server": (LARGE, "memory after the start"),
+    "processor time of a key, with gzip": (OPEN, "a key at a server, with gzip"),
+    "processor time of a first read of health": (OPEN, "a first read of health through a client"),
+    "processor time of a first list of all checks": (OPEN, "a first read of the list of checks at a server"),
+    "processor time of a lone write": (OPEN, "a lone write after a pause"),
+    "processor time of popular DNS, with Consul's cache": (OPEN, "popular DNS through a client, `use_cache`"),
+    "median latency at 200 requests a second": (OPEN, "200 requests a second: median latency"),
+    "p99 latency at 200 requests a second": (OPEN, "200 requests a second: p99 latency"),
+    "from a failed check to DNS": (OPEN, "from a failed check to DNS"),
+    "until 1,000 watchers have a change, with Consul's cache": (OPEN, "1,000 watchers, `?cached`: until the last has the change"),
+    "anonymous memory of a client agent": (OPEN, "client agent: anonymous memory"),
+    "anonymous memory of a large server": (LARGE, "memory after the start"),
 }
 """The rows of README.md: the part and the name of each, by its title."""
-VERDICT: Final = "faster for repeated DNS and health reads, and mostly slower for keys, writes, new names and long lists"
-"""A test compares this with the published samples."""
+KINDS: Final = {
+    "repeated DNS and health reads": r"^(DNS|health).*(warm|popular|second|changing)|^popular|^repeated",
+    "keys": r"^keys|^lists, |^a key |^a folder |^a lone read",
+    "writes": r"^puts|write",
+    "new names": r"^a (lone )?first (DNS|read of health)|^(DNS|health).*cold",
+    "long lists": r"read of the list|^`/v1/",
+    "watchers": r"watchers",
+}
+"""What the sentence of README.md judges, and a pattern for the rows of each."""
 
 
 class Part(msgspec.Struct):
@@ -133,8 +149,22 @@ def headlines(report: Report, further: Sequence[Sequence[str]] = ()) -> str:
             )
     about = report[OPEN].about
     version = f"rostra {about['rostra']}" if about else "rostra"
-    sentence = f"{version} is {VERDICT}: it is better than Consul in {won} of [all {len(compared)} rows]({FOLDER}README.md)."
-    return f"{sentence}\n\n{_table(('', 'rostra', 'Consul', 'rostra ÷ Consul (range of the rounds)'), [*lines, *further])}"
+    sentence = f"{version} is {verdict(report)}: it is better than Consul in {won} of [all {len(compared)} rows]({FOLDER}README.md)."
+    for name, other in report.items():
+        if other.rows and other.about.get("rostra") != about.get("rostra"):
+            sentence += f" The part *{name}* is from rostra {other.about.get('rostra')}, on {other.about.get('date', '')[:10]}."
+    return f"{sentence}\n\n{_table(('', 'rostra', 'Consul', 'rostra ÷ Consul (range of the pairs)'), [*lines, *further])}"
+
+
+def verdict(report: Report) -> str:
+    """For which kinds of requests rostra wins more than half of the rows. Parts that measured another version do not count."""
+    version = report[OPEN].about.get("rostra")
+    rows = [row for part in report.values() if part.about.get("rostra") == version for row in part.rows if row.ratio]
+    kinds: dict[str, list[str]] = {"faster": [], "slower": []}
+    for kind, pattern in KINDS.items():
+        if won := [plots.advantage(row) > 1 for row in rows if re.search(pattern, row.name)]:
+            kinds["faster" if 2 * sum(won) > len(won) else "slower"].append(kind)
+    return "; and ".join(f"mostly {word} for {', '.join(found)}" for word, found in kinds.items() if found) or MISSING
 
 
 def _figure(samples: Sequence[float], unit: str) -> str:

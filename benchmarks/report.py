@@ -10,23 +10,26 @@ import argparse
 import asyncio
 import os
 import re
+import resource
 import signal
 import subprocess
 import sys
 import tempfile
 import time
 import traceback
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import fleet
 import fleet_agent
 import fleet_data
+import fleet_delays
+import fleet_lists
 import machine
 import msgspec
 import pages
@@ -40,7 +43,11 @@ from targets import GUARDED, LARGE, LONGEST_TURN, OPEN, TARGETS
 ROOT: Final = Path(__file__).parents[1]
 ROW_S: Final = 120.0
 """A row that takes longer has failed."""
-REST_S: Final = 15.0
+REST_S: Final = 10.0
+ALSO_GUARDED: Final = re.compile(r"^a first DNS|^a first read of the list|^keys, warm|^puts, warm|memory")
+"""The rows without a target that the part with access control has too."""
+ONLY_GUARDED: Final = re.compile(r"^a first read of the list .* through a client")
+"""Slow rows, which the other part leaves out."""
 PARTS: Final = {"open": OPEN, "guarded": GUARDED, "large": LARGE}
 
 
@@ -105,32 +112,48 @@ class Run:
         with ThreadPoolExecutor() as pool:
             sides = list(pool.map(start, chosen))
         uvloop.run(_prepare(sides))
-        for name, unit, take in self.rows(sides, stack):
-            if re.search(self.options.only, name):
+        clients = fleet_agent.Clients([side.fleet for side in sides], stack, 1.0 if self.options.tiny else REST_S)
+        clients.start()
+        for name, unit, take in self.rows(sides, clients, stack):
+            if self.is_chosen(name):
                 with self.attempt(name):
                     ours, peers = take()
                     row = Row(name=name, unit=unit, ours=ours, peers=peers, more_is_better=unit == "requests/s")
                     if row.ratio is None:
                         raise ValueError(f"a median is not above zero: {row}")
+                    self.part.about["rows with Consul's client at a follower"] = str(sum(side.rows_at_follower for side in sides))
                     self.keep(row)
 
-    def rows(self, sides: Sequence[fleet.Side], stack: ExitStack) -> Iterator[tuple[str, str, Callable[[], fleet_agent.Samples]]]:
-        """The name, the unit and the measurement of each row. Warm rows without a target come last, for a run that is stopped early."""
+    def is_chosen(self, name: str) -> bool:
+        """Most rows without a target are in one part only, unless they are asked for."""
+        if self.options.only:
+            return bool(re.search(self.options.only, name))
+        if self.options.more or name in TARGETS[self.name]:
+            return True
+        return bool(ALSO_GUARDED.search(name)) if self.name == GUARDED else not ONLY_GUARDED.search(name)
 
-        def compare(case: fleet.Case) -> fleet_agent.Samples:
-            return uvloop.run(asyncio.wait_for(fleet.compare(case, sides, self.options.seconds), ROW_S))
-
-        first = [case for case in fleet.CASES if case.name in TARGETS[self.name] or isinstance(case, fleet.Cold | fleet.EarlyDns)]
-        last = [case for case in (*fleet.CASES, *(fleet.MORE if self.options.more else ())) if case not in first]
-        yield from ((case.name, case.unit, partial(compare, case)) for case in first)
-        fleets = [side.fleet for side in sides]
-        clients = fleet_agent.Clients(fleets, stack, 1.0 if self.options.tiny else REST_S)
+    def rows(
+        self, sides: Sequence[fleet.Side], clients: fleet_agent.Clients, stack: ExitStack
+    ) -> Iterator[tuple[str, str, Callable[[], fleet_agent.Samples]]]:
+        """The name, the unit and the measurement of each row. Whole lists come last: a view of one would make later writes cost more."""
+        seconds, fleets = self.options.seconds, [side.fleet for side in sides]
+        for case in (*fleet.CASES, *(fleet.MORE if self.options.more else ())):
+            yield case.name, case.unit, partial(_run, fleet.compare, case, sides, seconds)
+        yield "server: anonymous memory", "MB", lambda: [each.memory_mb()[: fleet.SERVERS] for each in fleets]
         yield "client agent: processor time at rest", "ms a second", clients.rest_ms
-        yield "client agent: memory", "MB", clients.memory_mb
+        yield "client agent: anonymous memory", "MB", clients.memory_mb
         yield "the command `members`", "ms", clients.members_ms
         yield "the command `kv get`", "ms", clients.kv_get_ms
+        yield "from a failed check to DNS", "ms", lambda: _run(fleet_delays.failure_to_dns_ms, sides, clients.running())
+        yield from _shared(fleet_delays.FIXED_RATE_ROWS, partial(_run, fleet_delays.at_fixed_rate, sides, 3 * seconds))
+        for query, title in (("", "1,000 watchers"), ("cached&", "1,000 watchers, `?cached`")):
+            names = {f"{title}: processor time": "ms", f"{title}: until the last has the change": "ms"}
+            yield from _shared(names, partial(_run, fleet_delays.one_change, sides, query))
         yield "client agent: processor time until its first answer", "ms", partial(fleet_agent.first_answer_ms, fleets)
-        yield from ((case.name, case.unit, partial(compare, case)) for case in last)
+        lists = fleet_lists.FirstLists(sides, stack)
+        for place, measure in (("at a server", lists.at_servers), ("through a client", lists.through_clients)):
+            for title, reads in fleet_lists.lists().items():
+                yield f"a first read of the list of {title} {place}", "ms", partial(_run, measure, reads)
 
     def keep(self, row: Row) -> None:
         ours, peers = ([round(float(value), 2) for value in own] for own in (row.ours, row.peers))
@@ -141,6 +164,19 @@ class Run:
             self.part.add(pages.with_target(self.name, cost_row(LONGEST_TURN, "ms", [max(turns_ms)])))
         self.save()
         self.say("  ".join(filter(None, pages.cells(row))))
+
+
+def _run(measure: Callable[..., Coroutine[Any, Any, Any]], *arguments: object) -> Any:
+    return uvloop.run(asyncio.wait_for(measure(*arguments), ROW_S))
+
+
+def _shared(
+    units: dict[str, str], measure: Callable[[], Sequence[fleet_agent.Samples]]
+) -> Iterator[tuple[str, str, Callable[[], fleet_agent.Samples]]]:
+    """Rows from one measurement, which returns their samples in the order of ``units``."""
+    once = cache(measure)
+    for number, (name, unit) in enumerate(units.items()):
+        yield name, unit, partial(lambda number: once()[number], number)
 
 
 async def _prepare(sides: Sequence[fleet.Side]) -> None:
@@ -192,8 +228,8 @@ def parse(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("-out", type=Path, default=ROOT / "benchmarks/results", metavar="FOLDER")
     parser.add_argument("-only", default="", metavar="PATTERN", help="a regular expression for rows, or for steps of the large size")
     parser.add_argument("-parts", nargs="+", choices=PARTS, default=list(PARTS), help="only these; -publish keeps the others")
-    parser.add_argument("-more", action="store_true", help="also the processor time of further kinds of requests")
-    parser.add_argument("-seconds", type=float, default=1.0, help="of each warm round")
+    parser.add_argument("-more", action="store_true", help="also further kinds of requests, and every row in both parts")
+    parser.add_argument("-seconds", type=float, default=0.15, help="of each sample that has no fixed number of requests")
     parser.add_argument("-tiny", action="store_true", help="a trial of the parts open and guarded, with a tenth of the data")
     parser.add_argument("-scale", type=float, default=1.0, metavar="FACTOR", help="a trial of the part large, with this share of the data")
     parser.add_argument("-file", type=Path, help="keeps the backup with the large data here, for later runs of the same scale")
@@ -217,6 +253,7 @@ def main() -> int:
         fleet_data.shrink()
     for name in [name for name in os.environ if name.startswith(("PYTHON", "CONSUL_", "ROSTRA_"))]:
         del os.environ[name]  # they would change what the agents and commands do
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)  # for the watchers
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the agents are stopped
     with tempfile.TemporaryDirectory() as folder:
         if not options.editable:

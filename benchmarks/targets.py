@@ -11,6 +11,19 @@ LARGE: Final = "the large size"
 LONGEST_TURN: Final = "the longest turn of the loop"
 
 _ALWAYS: Final = {
+    "a first read of the list of nodes at a server": 1.0,
+    "a first read of the list of checks at a server": 1.0,
+    "a first read of the list of service names at a server": 1.0,
+    "a first read of the list of a wide service at a server": 1.1,
+    "a first read of the list of all keys at a server": 1.3,
+    "a key at a server": 0.8,
+    "a folder at a server": 1.0,
+    "a first read of health at a server": 0.7,
+    "a key through a client": 0.85,
+    "a first read of health through a client": 0.75,
+    "a lone first read of health through a client": 1.8,
+    "a lone write after a pause": 2.3,  # nine tenths of 2.55, the middle of the measured 2.2 to 2.9
+    "repeated health at a server": 0.3,  # a kept response costs 0.22, and one that is rendered anew 0.35 or more
     "the mix, cold": 1.3,
     "the mix, warm": 0.5,
     "a lone read": 2.1,
@@ -24,7 +37,6 @@ TARGETS: Final[Mapping[str, Mapping[str, float]]] = {
     OPEN: {
         "a first DNS question at a server": 0.8,
         "a first DNS question through a client": 0.7,
-        "a first read of health at a server": 1.0,
         "DNS of 3,000 services, cold": 1.0,
         "DNS of 3,000 services, warm": 1.0,
         **_ALWAYS,

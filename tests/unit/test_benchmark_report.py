@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import gzip
 import importlib
 import re
 import sys
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -14,6 +17,8 @@ from xml.etree import ElementTree
 
 import msgspec
 import pytest
+
+from rostra.consensus.core.timing import MAX_DELAY_S
 
 ROOT = Path(__file__).parents[2]
 
@@ -25,7 +30,8 @@ def benchmarks() -> Iterator[Any]:
         patch.syspath_prepend(ROOT / "benchmarks")
         patch.setitem(sys.modules, "fleet", None)  # a package of the simulations has this name too, and gets it back afterwards
         del sys.modules["fleet"]
-        names = ("fleet", "fleet_data", "fleet_operations", "machine", "pages", "report", "rows", "targets")
+        names = ("fleet", "fleet_data", "fleet_delays", "fleet_lists", "fleet_load", "fleet_operations")
+        names += ("machine", "pages", "report", "rows", "targets")
         yield SimpleNamespace(**{name: importlib.import_module(name) for name in names})
 
 
@@ -121,7 +127,7 @@ def test_a_row_that_fails_is_named_and_the_others_are_saved(benchmarks: Any, fou
     assert run.failures() == [name]
     assert benchmarks.pages.read(tmp_path) == found
     page = (tmp_path / "docs/benchmarks/README.md").read_text()
-    assert "20 of 30 targets are reached, and 8 were not measured." in page
+    assert "43 of 55 targets are reached, and 8 were not measured." in page
     assert f"**Failed: {name}** (TimeoutError)." in page
     assert f"| {name} | not measured |" in page
     assert "| DNS of 3,000 services, cold | 8,000 requests/s | 4,000 requests/s | 2 | 1 | ≥ 1 | yes |" in page
@@ -141,9 +147,12 @@ def test_the_published_figures_are_those_of_the_samples(benchmarks: Any) -> None
 def test_every_target_is_a_row_that_is_measured(benchmarks: Any, found: Any) -> None:
     """tests/process/test_benchmark_large.py checks those of the large size."""
     for part in (benchmarks.targets.OPEN, benchmarks.targets.GUARDED):
-        names, targets = [name for name, _, _ in run_of(benchmarks, found, part, Path()).rows([], None)], benchmarks.targets.TARGETS[part]
+        run, targets = run_of(benchmarks, found, part, Path()), benchmarks.targets.TARGETS[part]
+        names = [name for name, _, _ in run.rows([], benchmarks.report.fleet_agent.Clients([], None, 0), None)]
         assert len(names) == len(set(names))
-        assert set(names) >= {*targets, *(case.name for case in benchmarks.fleet.CASES)}
+        assert set(names) >= {case.name for case in benchmarks.fleet.CASES}
+        headlines = [name for own, name in benchmarks.pages.HEADLINES.values() if own == part]
+        assert set(filter(run.is_chosen, names)) >= {*targets, *headlines}
 
 
 def test_cold_rows_ask_for_no_name_twice_and_for_none_that_was_asked_before(benchmarks: Any) -> None:
@@ -213,13 +222,86 @@ def test_a_ratio_of_the_readme_has_the_digits_that_its_samples_bear(benchmarks, 
     assert table(benchmarks, found)[2][3].split()[0] == shown
 
 
-def test_the_verdict_of_the_readme_follows_from_the_published_samples(benchmarks):
-    rows = [row for part in benchmarks.pages.read(ROOT).values() for row in part.rows if row.ratio]
+def test_the_verdict_of_the_readme_follows_from_the_samples_of_its_version(benchmarks):
+    pages, targets, row = benchmarks.pages, benchmarks.targets, benchmarks.rows.cost_row
+    rows = [row("a key at a server", "µs", [1], [2]), row("puts, warm", "µs", [1], [2]), row("a lone write", "µs", [3], [2])]
+    old = pages.Part({"rostra": "1", "date": "2026-01-02 03:04 UTC"}, [row("`/v1/catalog/nodes`", "ms", [3], [2])])
+    report = {targets.OPEN: pages.Part({"rostra": "2"}, rows), targets.GUARDED: pages.Part(), targets.LARGE: old}
+    assert pages.verdict(report) == "mostly faster for keys; and mostly slower for writes"
+    assert "The part *the large size* is from rostra 1, on 2026-01-02." in pages.headlines(report)
+    old.about["rostra"] = "2"
+    assert pages.verdict(report).endswith("slower for writes, long lists")
+    assert "is from rostra" not in pages.headlines(report)
 
-    def share_won(pattern):
-        won = [benchmarks.pages.plots.advantage(row) > 1 for row in rows if re.search(pattern, row.name)]
-        return sum(won) / len(won)
 
-    assert share_won("^(DNS|health).*(warm|popular|second|changing)") == 1
-    for slower in ("^keys", "^puts|write", "^a first|^(DNS|health).*cold", "^`/v1/"):
-        assert share_won(slower) < 0.5, slower
+def test_a_lone_write_is_no_series(benchmarks):
+    assert benchmarks.fleet.PAUSE_S > MAX_DELAY_S
+
+
+def test_no_process_of_rostra_is_asked_for_a_list_twice(benchmarks, monkeypatch):
+    lists, asked = benchmarks.fleet_lists, []
+
+    async def note(side, agent, reads):
+        asked.append((side.fleet.name, agent.host))
+        return 1.0
+
+    async def stay(side):
+        pass
+
+    def side(name):
+        agents = [SimpleNamespace(host=number) for number in range(4)]
+        start = lambda number: nullcontext(SimpleNamespace(host=number))  # noqa: E731
+        return benchmarks.fleet.Side(SimpleNamespace(name=name, agents=agents, door=lambda of_leader: agents[1], start_agent=start))
+
+    monkeypatch.setattr(lists, "_cost_ms", note)
+    monkeypatch.setattr(lists, "keep_at_leader", stay)
+    monkeypatch.setattr(lists, "wait_for_answer", lambda agent: None)
+    first = lists.FirstLists([side("rostra"), side("consul")], ExitStack())
+    assert asyncio.run(first.at_servers([])) == asyncio.run(first.through_clients([])) == [[1.0] * 3] * 2
+    assert [host for name, host in asked if name == "rostra"] == [0, 1, 2, 6, 7, 8]
+    assert [host for name, host in asked if name == "consul"] == [1, 1, 1, 3, 3, 3]
+
+
+@pytest.mark.parametrize(("uses_leader", "settings", "restarts", "failed"), [([True], None, 0, 0), ([False, False, True], None, 2, 0),
+                         ([True], {"a": 1}, 1, 0), ([False] * 13, None, 12, 1)])  # fmt: skip
+def test_the_client_of_consul_is_restarted_until_it_uses_the_leader(benchmarks, monkeypatch, uses_leader, settings, restarts, failed):
+    answers, started = iter(uses_leader), []
+
+    async def look(side):
+        return next(answers)
+
+    def restart(further):
+        started.append(further)
+        side.fleet.client_settings = further
+
+    side = benchmarks.fleet.Side(SimpleNamespace(name="consul", client_settings={}, restart_client=restart))
+    monkeypatch.setattr(benchmarks.fleet, "_uses_leader", look)
+    asyncio.run(benchmarks.fleet.keep_at_leader(side, settings))
+    assert (started, side.rows_at_follower) == ([settings or {}] * restarts, failed)
+
+
+def test_a_compressed_answer_is_checked_like_a_plain_one(benchmarks):
+    request = benchmarks.fleet_operations.with_gzip(lambda traffic: benchmarks.fleet_data.http("GET", "/", b"", b"wanted"))(None)
+    assert request.data.startswith(b"GET / HTTP/1.1\r\nAccept-Encoding: gzip\r\nHost:")
+
+    async def ask(*answers):
+        connection, loop = benchmarks.fleet_load.Connection(), asyncio.get_running_loop()
+        for header, body in answers:
+            answer = b"HTTP/1.1 200 OK\r\n%sContent-Length: %d\r\n\r\n%s" % (header, len(body), body)
+            connection.transport = SimpleNamespace(write=lambda data, answer=answer: loop.call_soon(connection.data_received, answer))
+            assert (await connection.ask(request)).body == b"wanted"
+
+    asyncio.run(ask((b"Content-Encoding: gzip\r\n", gzip.compress(b"wanted")), (b"", b"wanted")))
+    with pytest.raises(benchmarks.fleet_load.WrongAnswer):
+        asyncio.run(ask((b"Content-Encoding: gzip\r\n", gzip.compress(b"other"))))
+
+
+def test_latency_at_a_fixed_rate_includes_the_wait_for_a_connection(benchmarks, monkeypatch):
+    delays, clock = benchmarks.fleet_delays, SimpleNamespace(now=0.0)
+
+    async def ask(request):
+        clock.now += 1.0
+
+    monkeypatch.setattr(delays, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    assert asyncio.run(delays.paced_ms([SimpleNamespace(ask=ask)], "abc", float("inf"))) == [1000, 2000, 3000]
+    assert delays.percentile(range(1, 201), 0.99) == 198
