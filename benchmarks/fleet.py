@@ -60,10 +60,12 @@ class Side:
 
 
 async def prepare(side: Side) -> None:
-    """Creates a session for each 100 keys, uses each token once, and measures the rest."""
+    """Creates a session for each 100 keys, passes each TTL check, uses each token once, and measures the rest."""
     fleet, traffic = side.fleet, side.traffic()
     creations = (traffic.create_session() for _ in range(data.KEYS // 100))
     await send_all(fleet.door(), creations, CONNECTIONS, lambda answer: side.sessions.append(json.loads(answer.body)["ID"]))
+    passes = (traffic.http("PUT", f"/v1/agent/check/pass/service:local-{number}") for number in range(data.TTL_CHECKS))
+    await send_all(fleet.door(), passes, CONNECTIONS)  # after a restart, Consul's client has only such checks as passing
     if fleet.access:  # the agents of a fleet have seen its tokens before
         for door in (fleet.door(), fleet.door(of_leader=True)):
             await send_all(door, (traffic.read_key(token % data.TEAMS, token=token) for token in range(data.TOKENS)), CONNECTIONS)

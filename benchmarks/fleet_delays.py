@@ -31,7 +31,8 @@ NO_SUCH_NAME: Final = 3
 WATCHERS: Final = 1000
 WATCHED: Final = 9
 """A service with 20 instances."""
-CHANGES: Final = 5
+CHANGES: Final = 3
+"""Pairs of samples. Each change costs Consul seconds."""
 QUIET_S: Final = 0.05
 QUIET_SHARE: Final = 0.15
 """A fleet is quiet if it uses less than this share of a core above its rest, for ``QUIET_S``."""

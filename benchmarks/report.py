@@ -18,10 +18,10 @@ import tempfile
 import time
 import traceback
 from collections.abc import Callable, Coroutine, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -174,9 +174,18 @@ def _shared(
     units: dict[str, str], measure: Callable[[], Sequence[fleet_agent.Samples]]
 ) -> Iterator[tuple[str, str, Callable[[], fleet_agent.Samples]]]:
     """Rows from one measurement, which returns their samples in the order of ``units``."""
-    once = cache(measure)
+    outcome: Future[Sequence[fleet_agent.Samples]] = Future()
+
+    def samples(number: int) -> fleet_agent.Samples:
+        if not outcome.done():
+            try:
+                outcome.set_result(measure())
+            except Exception as error:  # the other rows fail at once
+                outcome.set_exception(error)
+        return outcome.result()[number]
+
     for number, (name, unit) in enumerate(units.items()):
-        yield name, unit, partial(lambda number: once()[number], number)
+        yield name, unit, partial(samples, number)
 
 
 async def _prepare(sides: Sequence[fleet.Side]) -> None:
