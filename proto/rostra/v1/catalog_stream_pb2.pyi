@@ -695,6 +695,7 @@ class Subscribe(_message.Message):
     MAY_SHARE_FIELD_NUMBER: _builtins.int
     MAX_BYTES_FIELD_NUMBER: _builtins.int
     ONCE_FIELD_NUMBER: _builtins.int
+    CONSISTENCY_FIELD_NUMBER: _builtins.int
     subscription: _builtins.int
     """Chosen by the client, unique on the stream."""
     resume_index: _builtins.int
@@ -715,6 +716,10 @@ class Subscribe(_message.Message):
     """The client needs only the present content of a service or node. The server may then answer with a single message that has `once`, and
     keep no subscription. Otherwise, as for a large topic, this is a subscription like any other.
     """
+    consistency: _common_pb2.Consistency.ValueType
+    """With `once`: the server answers when its state is this fresh, with the rights that the token has then. If it cannot get so far, it
+    answers without `fresh`. Unspecified: stale. Only for a server that has said `fresh_answers`. Since 0.6.
+    """
     @_builtins.property
     def topic(self) -> Global___Topic:
         """What to watch."""
@@ -732,10 +737,11 @@ class Subscribe(_message.Message):
         may_share: _builtins.bool = ...,
         max_bytes: _builtins.int = ...,
         once: _builtins.bool = ...,
+        consistency: _common_pb2.Consistency.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["topic", b"topic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["datacenter", b"datacenter", "max_bytes", b"max_bytes", "may_share", b"may_share", "once", b"once", "resume_cluster_id", b"resume_cluster_id", "resume_index", b"resume_index", "subscription", b"subscription", "token", b"token", "topic", b"topic", "visible_set", b"visible_set"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["consistency", b"consistency", "datacenter", b"datacenter", "max_bytes", b"max_bytes", "may_share", b"may_share", "once", b"once", "resume_cluster_id", b"resume_cluster_id", "resume_index", b"resume_index", "subscription", b"subscription", "token", b"token", "topic", b"topic", "visible_set", b"visible_set"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -970,12 +976,15 @@ class WatchResponse(_message.Message):
     WATCHES_TOKENS_FIELD_NUMBER: _builtins.int
     DATACENTERS_FIELD_NUMBER: _builtins.int
     BATCHES_FIELD_NUMBER: _builtins.int
+    FRESH_ANSWERS_FIELD_NUMBER: _builtins.int
     relation: Global___PlaceRelation.ValueType
     """With Hello: what the client's place is to the log."""
     watches_tokens: _builtins.bool
     """With Hello: whether the server knows WatchTokens. Servers of version 0.2.0 have only a topic for each token."""
     batches: _builtins.bool
     """With Hello: the server understands WatchRequests and Subscribe.once."""
+    fresh_answers: _builtins.bool
+    """With Hello: the server understands Subscribe.consistency. Since 0.6."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Accepts the stream, and names the cluster."""
@@ -1044,10 +1053,11 @@ class WatchResponse(_message.Message):
         watches_tokens: _builtins.bool = ...,
         datacenters: Global___DatacenterList | None = ...,
         batches: _builtins.bool = ...,
+        fresh_answers: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "place", b"place", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "batches", b"batches", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "place", b"place", "relation", b"relation", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens", "watches_tokens", b"watches_tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "batches", b"batches", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "fresh_answers", b"fresh_answers", "hello", b"hello", "place", b"place", "relation", b"relation", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens", "watches_tokens", b"watches_tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "snapshot", "delta", "barrier_reached", "ended", "contact", "resumed", "fragment", "tokens", "batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
@@ -1145,6 +1155,7 @@ class TopicSnapshot(_message.Message):
     RECEIPT_FIELD_NUMBER: _builtins.int
     ONCE_FIELD_NUMBER: _builtins.int
     PACKED_INSTANCES_FIELD_NUMBER: _builtins.int
+    FRESH_FIELD_NUMBER: _builtins.int
     subscription: _builtins.int
     """The subscription number from Subscribe."""
     index: _builtins.int
@@ -1165,6 +1176,10 @@ class TopicSnapshot(_message.Message):
     """With `once`, the entries of a service may be here instead, in rostra's own encoding. Only for a client whose packed_layout is that of
     the server.
     """
+    fresh: _builtins.bool
+    """With `once`: the answer is as fresh as Subscribe.consistency demands, and so are the TokenStates before it. It counts for every read
+    that started before the question was sent.
+    """
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
         """In order of key."""
@@ -1182,10 +1197,11 @@ class TopicSnapshot(_message.Message):
         receipt: _builtins.int = ...,
         once: _builtins.bool = ...,
         packed_instances: _builtins.bytes = ...,
+        fresh: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "hides", b"hides", "index", b"index", "like", b"like", "more", b"more", "once", b"once", "packed_instances", b"packed_instances", "receipt", b"receipt", "subscription", b"subscription", "visible_set", b"visible_set"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "fresh", b"fresh", "hides", b"hides", "index", b"index", "like", b"like", "more", b"more", "once", b"once", "packed_instances", b"packed_instances", "receipt", b"receipt", "subscription", b"subscription", "visible_set", b"visible_set"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1242,22 +1258,26 @@ class TopicResumed(_message.Message):
     SUBSCRIPTION_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
     ONCE_FIELD_NUMBER: _builtins.int
+    FRESH_FIELD_NUMBER: _builtins.int
     subscription: _builtins.int
     """The subscription number from Subscribe."""
     index: _builtins.int
     """Log index of the topic's last change."""
     once: _builtins.bool
     """Answers Subscribe.once: the topic has not changed since the client's index, and no changes follow."""
+    fresh: _builtins.bool
+    """As TopicSnapshot.fresh."""
     def __init__(
         self,
         *,
         subscription: _builtins.int = ...,
         index: _builtins.int = ...,
         once: _builtins.bool = ...,
+        fresh: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "once", b"once", "subscription", b"subscription"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fresh", b"fresh", "index", b"index", "once", b"once", "subscription", b"subscription"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
