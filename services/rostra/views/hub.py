@@ -10,7 +10,8 @@ no catalog: it looks for one until cancelled. Call all methods from the event lo
 - ``peek`` is the fast path for stale reads: synchronous, no task, and no allocation except the ``Reading``. If the hub does not have a
   topic, it returns None; ``read`` gets it. The first reads of one service or node are questions to the server, or direct calls to a catalog
   in this process. All other reads subscribe to their topics.
-- ``ask`` is such a question without a task. The first answer about a name is not a view yet (``rostra.views.answer``).
+- ``ask`` is such a question without a task. It carries its consistency, so it needs no barrier. The first answer about a name is not a
+  view yet (``rostra.views.answer``).
 - ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that answer many
   default reads in one callback. ``barrier_at_once`` is the short way if the leader is in this process.
 - ``wait`` calls ``changed`` at first and after each change of the views. It uses no barrier. A blocking query that times out gets fresh
@@ -57,7 +58,7 @@ from rostra.views.callers import Callers, DownPolicy
 from rostra.views.connection import Connection
 from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
-from rostra.views.questions import Question, Questions
+from rostra.views.questions import LATE_S, Question, Questions
 from rostra.views.reader import CatalogWriter, NearTopics, Outcome, Reading, Tell
 from rostra.views.subscriptions.subscription import Pins, TopicSubscription
 from rostra.views.topic_resolver import Found, TopicResolver
@@ -278,32 +279,99 @@ class Hub:
         view = subscriptions.read_near(name, self._near_topics, now)
         return None if view is None else self._reading((view,), barrier)
 
-    def ask(self, topic: Topic, tell: Tell, barrier: Barrier | None = None) -> bool:
-        subscriptions, name, now = self._subscriptions, self._resolver.name_of(topic), self._loop.time()
-        if name is None or not self._watch_driver.upstream or subscriptions.history.awaited or self._questions.is_stopped:
+    def ask(self, topic: Topic, tell: Tell, consistency: Consistency = Consistency.STALE) -> bool:
+        name, now = self._resolver.name_of(topic), self._loop.time()
+        if name is None or not self._can_ask(name, now):
             return False
-        if (found := subscriptions.get(name, now)) is not None and found.loaded:
-            return False
-        since = subscriptions.position()
-        self._questions.add(Question(subscriptions.ask(name, now), barrier, tell, since, now))
+        if consistency is Consistency.STALE or self._needs_no_barrier:
+            self._add_question(name, tell, consistency, None, now, self._hold_s)
+            return True
+        try:
+            self.barrier(consistency).add_done_callback(partial(self._ask_after, name, tell, now))
+        except RostraError as error:
+            self._loop.call_soon(tell, error)
         return True
 
+    def _can_ask(self, name: Topic, now: float) -> bool:
+        if not self._watch_driver.upstream or self._subscriptions.history.awaited or self._questions.is_stopped:
+            return False
+        return (found := self._subscriptions.get(name, now)) is None or not found.loaded
+
+    @property
+    def _needs_no_barrier(self) -> bool:
+        """Whether a question carries its consistency. Beside the catalog, a barrier and a direct call cost less."""
+        return self._watch_driver.answers_fresh and (self._near_topics is None or not self._watch_driver.is_near)
+
+    def _add_question(
+        self, name: Topic, tell: Tell, consistency: Consistency, barrier: Barrier | None, began: float, timeout_s: float
+    ) -> None:
+        since = self._subscriptions.position()
+        asked = self._subscriptions.ask(name, self._loop.time(), consistency if barrier is None else Consistency.STALE)
+        self._questions.add(Question(asked, consistency, barrier, tell, since, began, timeout_s))
+
+    def _ask_after(self, name: Topic, tell: Tell, began: float, reached: asyncio.Future[Barrier]) -> None:
+        try:
+            barrier = reached.result()
+            if (reading := self.peek((name,), barrier)) is None:
+                self._add_question(name, tell, barrier.consistency, barrier, began, self._hold_s)
+                return
+        except RostraError as error:
+            tell(error)
+        else:
+            tell(reading)
+
     def _reading_of(self, question: Question) -> Reading | None:
-        asked, barrier = question.asked, question.barrier
-        return self._answer_since(question.since, asked, barrier) or self.peek((asked.topic,), barrier)
+        asked, barrier, consistency = question.asked, question.barrier, question.consistency
+        if barrier is not None or consistency is Consistency.STALE:
+            return self._answer_since(question.since, asked, barrier) or self.peek((asked.topic,), barrier)
+        if asked.answered_at <= question.since or asked.answered_as is not consistency:
+            return None
+        self._watch_driver.count_fresh_answer(consistency)
+        return Reading((asked.view,), self._watch_driver.contact, consistency)
 
     async def _go_on(self, question: Question) -> Reading:
         """The rest of ``read`` for a question that is late, or whose answer is not fresh enough."""
-        topics, barrier = (question.asked.topic,), question.barrier
+        topics, barrier, consistency = (question.asked.topic,), question.barrier, question.consistency
         if reading := self._reading_of(question):
             return reading
-        if barrier is None:
+        if consistency is Consistency.STALE:
             return await self._first(topics, None, question)
-        return await self._fresh(topics, barrier.consistency, asyncio.timeout_at(question.began + self._hold_s), barrier, question)
+        deadline = question.began + question.timeout_s
+        if barrier is not None:
+            return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier, question)
+        reached = self.barrier(consistency)  # it tells a server that is far away from one that is silent or has no leader
+        if self._subscriptions.is_open(question.asked):
+            coming = self._watch_driver.coming(question.asked)
+            try:
+                await asyncio.wait((reached, coming), timeout=deadline - self._loop.time(), return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                self._watch_driver.forget_coming(question.asked, coming)
+            if coming.done():
+                coming.result()
+            if reading := self._reading_of(question):
+                return reading
+        await asyncio.wait((reached,), timeout=deadline - self._loop.time())
+        if not reached.done():
+            raise self.no_leader_error()
+        barrier = reached.result()
+        return self.peek(topics, barrier) or await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier)
+
+    async def _read_name(self, topics: Sequence[Topic], consistency: Consistency, timeout_s: float) -> Reading | None:
+        """Returns the answer to a question that carries its consistency; None if the read needs a barrier."""
+        name, now = self._name_in(topics), self._loop.time()
+        if name is None or timeout_s < 2 * LATE_S or not (self._needs_no_barrier and self._can_ask(name, now)):
+            return None
+        told: asyncio.Future[Reading | RostraError | None] = self._loop.create_future()
+        self._add_question(name, lambda outcome: None if told.done() else told.set_result(outcome), consistency, None, now, timeout_s)
+        if isinstance(outcome := await told, RostraError):
+            raise outcome
+        return outcome
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         if consistency is Consistency.STALE:
             return self.peek(topics) or await self._first(topics, timeout_s)
+        if reading := await self._read_name(topics, consistency, self._hold_s if timeout_s is None else timeout_s):
+            return reading
         deadline = self._loop.time() + (self._hold_s if timeout_s is None else timeout_s)
         if timeout_s is None:
             # The usual path needs no timer: the hold time of the batch applies to this request.

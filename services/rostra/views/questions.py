@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from rostra.common.model.consistency import Consistency
 from rostra.errors import RostraError
 from rostra.views.barriers import Barrier
 from rostra.views.reader import Reading, Tell
@@ -22,13 +23,17 @@ LATE_S: Final = 0.125
 
 
 class Question(Struct, eq=False):
-    """A read that waits for ``asked``, and pins it. ``since`` is the position before it was asked, and ``began`` the time."""
+    """A read that waits for ``asked``, and pins it. ``since`` is the position before it was asked, and ``began`` the time.
+    ``barrier`` was reached before; None: the read is stale, or the question carries its consistency.
+    ``timeout_s`` limits a read that is not stale."""
 
     asked: TopicSubscription
+    consistency: Consistency
     barrier: Barrier | None
     tell: Tell
     since: int
     began: float
+    timeout_s: float
 
 
 class Questions:

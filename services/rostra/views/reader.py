@@ -90,8 +90,9 @@ class BarrierReader(Reader, Protocol):
         """Returns the views if ``barrier``, which was reached, covers them all. Otherwise returns None; call ``read`` then."""
         ...
 
-    def ask(self, topic: Topic, tell: Tell, barrier: Barrier | None = None) -> bool:
-        """With a ``barrier`` that was reached, the reading is as fresh as that."""
+    def ask(self, topic: Topic, tell: Tell, consistency: Consistency = Consistency.STALE) -> bool:
+        """The reading is as fresh as ``consistency`` demands; the caller needs no barrier and no ``peek``. Returns False if the name is
+        subscribed, or if no server can be asked now."""
         ...
 
 

@@ -180,6 +180,19 @@ class WatchDriver:
             self._fresh(barrier.index)
         return barrier
 
+    @property
+    def answers_fresh(self) -> bool:
+        """Whether a question can do without a barrier. Only barriers wait for a leader, and notice a log that was put back."""
+        if not self.subscriptions.fresh_answers or self._stream is None or self.subscriptions.history.awaited:
+            return False
+        return self._contact.known_leader and not (self._contact.hindrance or self.barriers.leaderless or self.tokens.renewing)
+
+    def count_fresh_answer(self, consistency: Consistency) -> None:
+        """Takes note of a read whose question was its barrier."""
+        metrics.count_request()
+        self._count(consistency, 1)
+        self._fresh(0)
+
     def update_applied(self) -> None:
         """Sets ``applied`` to the index that the server has applied, if the server is in this process and the views have everything that it
         sent."""
@@ -315,6 +328,7 @@ class WatchDriver:
         is_same_cluster = stream.cluster_id == self.subscriptions.cluster_id
         if not is_same_cluster or stream.relation is Relation.OTHER:
             self._drop_views(upstream.address, was_put_back=is_same_cluster)
+        self.subscriptions.fresh_answers = stream.fresh_answers
         self.subscriptions.open(stream.cluster_id, stream.relation)
         self.subscriptions.takes_questions = stream.batches
         self.tokens.open(as_topics=not stream.watches_tokens)

@@ -121,7 +121,7 @@ class SmallHub:
         views = tuple(self.views.get(topic) or self._load(topic) for topic in topics)
         return Reading(views, self.contact, barrier.consistency if barrier else Consistency.STALE)
 
-    def ask(self, topic, tell, barrier=None) -> bool:
+    def ask(self, topic, tell, consistency=Consistency.STALE) -> bool:
         return False
 
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:

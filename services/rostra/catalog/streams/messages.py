@@ -79,7 +79,9 @@ def command_of(write: catalog_stream_pb2.Write) -> tuple[Command, bytes]:
     return command_from_proto(write.command), write.header.request_id or write.command.request_id
 
 
-def consistency_of(request: catalog_stream_pb2.Barrier | catalog_stream_pb2.GetBarrierRequest) -> Consistency:
+def consistency_of(
+    request: catalog_stream_pb2.Barrier | catalog_stream_pb2.GetBarrierRequest | catalog_stream_pb2.Subscribe,
+) -> Consistency:
     try:
         return _CONSISTENCIES[request.consistency]
     except KeyError:
@@ -130,7 +132,7 @@ def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
         case SendPacked():
             snapshot, part = message.snapshot, send.part
             snapshot.subscription, snapshot.index, snapshot.packed_instances = send.subscription, part.index, part.entries
-            snapshot.visible_set, snapshot.hides, snapshot.once = send.visible_set, part.hides, True
+            snapshot.visible_set, snapshot.hides, snapshot.once, snapshot.fresh = send.visible_set, part.hides, True, send.fresh
         case SendDelta():
             message.delta.subscription, message.delta.index = send.subscription, send.delta.index
             message.delta.hides = send.delta.hides
@@ -141,13 +143,13 @@ def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
             message.snapshot.subscription, message.snapshot.index = send.subscription, send.part.index
             message.snapshot.more, message.snapshot.visible_set = send.part.more, send.visible_set
             message.snapshot.hides, message.snapshot.like = send.part.hides, send.like
-            message.snapshot.once, message.snapshot.receipt = send.once, send.receipt
+            message.snapshot.once, message.snapshot.receipt, message.snapshot.fresh = send.once, send.receipt, send.fresh
             message.snapshot.MergeFromString(send.part.entries)
         case SendTokens():
             message.tokens.CopyFrom(send.states)
         case SendResumed():
             message.resumed.subscription, message.resumed.index = send.subscription, send.index
-            message.resumed.once = send.once
+            message.resumed.once, message.resumed.fresh = send.once, send.fresh
         case SendEnded():
             message.ended.subscription = send.subscription
             message.ended.error.CopyFrom(detail_from_error(send.error))

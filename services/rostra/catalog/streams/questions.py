@@ -52,7 +52,7 @@ class Questions:
         return self._content(Topic(topic.kind, topic.name), caller)
 
     def answer(
-        self, request: catalog_stream_pb2.Subscribe, topic: Topic, caller: Caller, *, resumes: bool, may_pack: bool
+        self, request: catalog_stream_pb2.Subscribe, topic: Topic, caller: Caller, *, resumes: bool, may_pack: bool, is_fresh: bool
     ) -> SendPart | SendResumed | None:
         """Returns the answer to ``Subscribe.once``; None if the topic has to be subscribed."""
         if topic.kind not in NAMED:
@@ -61,20 +61,20 @@ class Questions:
         if resumes and request.visible_set == self._visible_set(topic, caller):
             index = self._driver.state.topics.of(topic)
             if request.resume_index >= index:
-                return SendResumed(request.subscription, index, once=True)
+                return SendResumed(request.subscription, index, once=True, fresh=is_fresh)
         content = self._content(topic, caller)
         if content is None:
             return None
         if may_pack and topic.kind is TopicKind.SERVICE and len(packed := pack(content.entries)) <= MAX_PART_BYTES:
             part = EncodedPart(content.index, packed, more=False, hides=content.hides)
-            return SendPacked(request.subscription, part, content.visible_set, once=True)
+            return SendPacked(request.subscription, part, content.visible_set, once=True, fresh=is_fresh)
         encoded = b""
         for entry in content.entries:
             encoded += encode_entry(entry)
             if len(encoded) > MAX_PART_BYTES:
                 return None
         part = EncodedPart(content.index, encoded, more=False, hides=content.hides)
-        return SendPart(request.subscription, part, content.visible_set, once=True)
+        return SendPart(request.subscription, part, content.visible_set, once=True, fresh=is_fresh)
 
     def _visible_set(self, topic: Topic, caller: Caller) -> str:
         return limited(topic, caller).visible_set if self._access.is_on else ""

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from typing import Any, Final
 
@@ -16,6 +16,7 @@ from rostra.catalog.driver.publisher import Feed
 from rostra.catalog.driver.view_sizes import check_view_fits
 from rostra.catalog.serving.datacenters import RemoteMethod
 from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.streams.backlog import ANSWER_BYTES
 from rostra.catalog.streams.key_line import KeyLine
 from rostra.catalog.streams.member_claims import check_members
 from rostra.catalog.streams.messages import (
@@ -48,7 +49,7 @@ from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic, TopicKind, pref
 from rostra.common.rpc.caller import SENDER, TOKEN
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.time_slices import TimeSlice, TurnLimit
+from rostra.common.rpc.time_slices import TimeSlice, TurnLimit, in_slices
 from rostra.errors import BadRequest, Busy, NotReady, NotServed, PermissionDenied, Resync, RostraError
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
@@ -57,6 +58,8 @@ MAX_BARRIERS: Final = 64
 """Most pending barriers of one stream. A further one is answered with ``Busy``."""
 MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of answers to questions that wait on one stream. Further questions become subscriptions, which wait without a copy."""
+MAX_WAITING_BYTES: Final = 2 * 1024 * 1024
+"""Most memory of the questions of one stream that wait for a fresh state. Further ones get a stale answer."""
 WAKES_IN_A_TURN: Final = 16
 """Streams whose senders are woken in one turn. One change may concern thousands, and Raft shares the loop and gRPC's queue with them."""
 CONFIRM_S: Final = 0.8
@@ -172,7 +175,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         check_hello(opening.hello, self._driver.cluster_id)
         watch = Watcher(opening, self._wakes, self._token_watches)
         welcome = await self._welcome(opening, watch)
-        welcome.batches = welcome.watches_tokens = True
+        welcome.batches = welcome.watches_tokens = welcome.fresh_answers = True
         self._add_datacenters(watch, welcome)
         yield welcome
         if self._access.refusal:  # closed meanwhile
@@ -288,6 +291,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     case "subscribe" if is_in_batch and watch.has_prompt_barriers and request.subscribe.topic.kind in _KEY_KINDS:
                         watch.coming.add(request.subscribe.subscription)
                         await line.add(partial(self._subscribe_in_turn, watch, request.subscribe, stream_tasks))
+                    case "subscribe" if request.subscribe.consistency and request.subscribe.once:
+                        self._ask_fresh(watch, request.subscribe, stream_tasks)
                     case "subscribe":
                         self._subscribe(watch, request.subscribe, stream_tasks)
                     case "unsubscribe":
@@ -317,7 +322,41 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._subscribe(watch, request, stream_tasks)
             self._wakes.hurry(watch.changed.set)
 
-    def _subscribe(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
+    def _ask_fresh(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
+        """Answers a question when the state is as fresh as it demands: under a lease, at once."""
+        try:
+            consistency = consistency_of(request)
+        except BadRequest as error:
+            watch.session.refuse(request.subscription, error)
+            return
+        is_fresh = self._reads.fresh_index_now(consistency) > 0
+        if is_fresh or watch.waiting_bytes >= MAX_WAITING_BYTES:
+            self._subscribe(watch, request, stream_tasks, is_fresh=is_fresh)
+            return
+        if consistency not in watch.gathered:
+            watch.gathered[consistency] = []
+            stream_tasks.start(self._answer_gathered(watch, consistency, stream_tasks), "catalog: fresh questions")
+        watch.gathered[consistency].append(apart(request))
+        watch.waiting_bytes += ANSWER_BYTES + request.ByteSize()
+        watch.coming.add(request.subscription)
+
+    async def _answer_gathered(self, watch: Watcher, consistency: Consistency, stream_tasks: StreamTasks) -> None:
+        """A wait serves only the questions that arrived before it began."""
+        requests, is_fresh = watch.gathered.pop(consistency), False
+        with suppress(RostraError):  # the watcher learns the cause from a barrier
+            await self._reads.wait_until_fresh(consistency)
+            is_fresh = True
+            self._note_fresh()
+        async for request in in_slices(requests):
+            watch.waiting_bytes -= ANSWER_BYTES + request.ByteSize()
+            if request.subscription in watch.coming:
+                watch.coming.discard(request.subscription)
+                self._subscribe(watch, request, stream_tasks, is_fresh=is_fresh)
+        self._wakes.hurry(watch.changed.set)
+
+    def _subscribe(
+        self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks, *, is_fresh: bool = False
+    ) -> None:
         secret = bounded_secret(request.token or TOKEN.get() or ANONYMOUS_SECRET)
         try:
             check_datacenter(request.datacenter, self._identity.datacenter)
@@ -337,7 +376,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             later = self._subscribe_later(watch, apart(request), topic, secret)
             watch.backlog.add_task(stream_tasks.start(later, "catalog: subscription with an unknown token"), request.ByteSize())
         else:
-            self._open(watch, request, topic, secret, caller)
+            self._open(watch, request, topic, secret, caller, is_fresh=is_fresh)
 
     async def _subscribe_later(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, topic: Topic, secret: str) -> None:
         """Subscribes with a token that may be new."""
@@ -355,10 +394,19 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.coming.discard(request.subscription)
             self._open(watch, request, topic, secret, caller)
 
-    def _open(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, topic: Topic, secret: str, caller: Caller | None) -> None:
+    def _open(
+        self,
+        watch: Watcher,
+        request: catalog_stream_pb2.Subscribe,
+        topic: Topic,
+        secret: str,
+        caller: Caller | None,
+        *,
+        is_fresh: bool = False,
+    ) -> None:
         resumes = bool(request.resume_index) and request.resume_cluster_id == watch.cluster_id
         if request.once and caller is not None and watch.session.answer_bytes < MAX_ANSWER_BYTES:
-            answer = self.questions.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed)
+            answer = self.questions.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
             if answer is not None:
                 watch.session.answer(answer)
                 return
@@ -424,12 +472,15 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.session.answer_barrier(request.barrier, self._driver.applied.index, error)
         else:
             watch.session.answer_barrier(request.barrier, index)
-            if not self._was_fresh:
-                self._was_fresh = True
-                self.tell_contact()
+            self._note_fresh()
         finally:
             watch.barriers -= 1
             self._wakes.hurry(watch.changed.set)
+
+    def _note_fresh(self) -> None:
+        if not self._was_fresh:
+            self._was_fresh = True
+            self.tell_contact()
 
     def _elsewhere(self, method: RemoteMethod, opening: Any, requests: Any) -> AsyncGenerator[Any, None]:
         return self._datacenters.forward_stream(method, opening.hello.datacenter, opening, requests)

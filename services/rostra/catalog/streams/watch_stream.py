@@ -60,12 +60,14 @@ class SendPart(Struct, frozen=True):
     like: int = 0
     once: bool = False
     receipt: int = 0
+    fresh: bool = False
 
 
 class SendResumed(Struct, frozen=True):
     subscription: int
     index: int
     once: bool = False
+    fresh: bool = False
 
 
 class SendEnded(Struct, frozen=True):

@@ -13,6 +13,7 @@ from rostra.catalog.serving.token_watches import SendTokens, StreamTokens, Token
 from rostra.catalog.streams.backlog import Backlog
 from rostra.catalog.streams.reports import Listener
 from rostra.catalog.streams.watch_stream import Send, WatchState
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import Place
 from rostra.common.model.packed_instances import LAYOUT
 from rostra.common.model.topics import Topic
@@ -45,7 +46,11 @@ class Watcher:
         self.done = False
         self.error: RostraError | None = None
         self.coming: set[int] = set()
-        """Subscriptions that wait for their turn, or whose token is being looked for."""
+        """Subscriptions that wait for their turn or for a fresh state, or whose token is being looked for."""
+        self.gathered: dict[Consistency, list[catalog_stream_pb2.Subscribe]] = {}
+        """Questions that will share the next wait for a fresh state."""
+        self.waiting_bytes = 0
+        """Memory of the questions that are gathered, or wait for a fresh state."""
         self._tokens: dict[str, _WatchToken] = {}
         self._token_of: dict[int, str] = {}
 

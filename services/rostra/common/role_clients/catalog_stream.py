@@ -160,6 +160,8 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.received = 0
         self._unread: deque[catalog_stream_pb2.WatchResponse] = deque()
         self.batches = False
+        self.fresh_answers = False
+        """Whether a question can carry its consistency."""
         self.relation = Relation.SAME
         self.place = Place()
         self.watches_tokens = False
@@ -171,6 +173,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         super()._accept(message)
         self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # an older server compares nothing
         self.batches = message.batches
+        self.fresh_answers = message.fresh_answers
         self.watches_tokens = message.watches_tokens
         self._take_datacenters(message)
 
@@ -283,19 +286,16 @@ class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream
 def _watch_request(request: WatchRequest) -> catalog_stream_pb2.WatchRequest:
     match request:
         case Subscribe():
-            return catalog_stream_pb2.WatchRequest(
-                subscribe=catalog_stream_pb2.Subscribe(
-                    subscription=request.subscription,
-                    topic=topic_to_proto(request.topic),
-                    resume_index=request.resume_index,
-                    resume_cluster_id=request.resume_cluster_id,
-                    token=request.token,
-                    visible_set=request.visible_set,
-                    once=request.once,
-                    may_share=request.may_share,
-                    max_bytes=request.max_bytes,
-                )
-            )
+            message = catalog_stream_pb2.WatchRequest()
+            subscribe = message.subscribe  # filled in place, because each constructor would copy its part
+            subscribe.subscription, subscribe.token, subscribe.visible_set = request.subscription, request.token, request.visible_set
+            subscribe.topic.CopyFrom(topic_to_proto(request.topic))
+            subscribe.once, subscribe.may_share, subscribe.max_bytes = request.once, request.may_share, request.max_bytes
+            if request.resume_index or request.resume_cluster_id:
+                subscribe.resume_index, subscribe.resume_cluster_id = request.resume_index, request.resume_cluster_id
+            if request.consistency is not Consistency.STALE:
+                subscribe.consistency = common_pb2.Consistency.ValueType(request.consistency.value)
+            return message
         case Unsubscribe():
             return catalog_stream_pb2.WatchRequest(unsubscribe=catalog_stream_pb2.Unsubscribe(subscription=request.subscription))
         case Receipt():
@@ -330,9 +330,10 @@ async def _watch_event(message: catalog_stream_pb2.WatchResponse) -> WatchEvent 
                 part.like,
                 part.receipt,
                 len(packed),
+                part.fresh,
             )
         case "resumed":
-            return Resumed(message.resumed.subscription, message.resumed.index, message.resumed.once)
+            return Resumed(message.resumed.subscription, message.resumed.index, message.resumed.once, message.resumed.fresh)
         case "ended":
             return Ended(message.ended.subscription, error_from_detail(message.ended.error))
         case "barrier_reached":

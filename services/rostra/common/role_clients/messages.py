@@ -30,7 +30,7 @@ class Subscribe:
     """Starts watching ``topic`` with the rights of a token; empty: the anonymous token. The server resumes after ``resume_index`` of that
     cluster if it can, and if the token may still see ``visible_set``. Otherwise, and for index 0, it sends a snapshot.
     ``once``: the present content is enough. ``may_share``: the server may use ``SnapshotPart.like`` and ``Delta.also``.
-    ``max_bytes``: the server may refuse a topic whose view would be larger."""
+    ``max_bytes``: the server may refuse a topic whose view would be larger. ``consistency``: how fresh the answer to ``once`` should be."""
 
     subscription: int
     topic: Topic
@@ -41,6 +41,7 @@ class Subscribe:
     once: bool = False
     may_share: bool = False
     max_bytes: int = field(default=0, compare=False)
+    consistency: Consistency = Consistency.STALE
 
 
 class Unsubscribe(Struct, frozen=True):
@@ -88,6 +89,8 @@ class SnapshotPart(Struct, frozen=True):
     receipt: int = 0
     packed_bytes: int = 0
     """Size of the entries in the message, if they came packed."""
+    fresh: bool = False
+    """Whether the answer is as fresh as its question demands."""
 
 
 class Delta(Struct, frozen=True):
@@ -108,6 +111,7 @@ class Resumed(Struct, frozen=True):
     subscription: int
     index: int
     once: bool = False
+    fresh: bool = False
 
 
 class Ended(Struct, frozen=True):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NAMED, Entry, Topic
 from rostra.errors import RostraError
 from rostra.views.answer import Answer
@@ -26,7 +27,7 @@ class TopicSubscription:
     ``is_question``: the request on the stream asks only once; its ``subscribed_at`` is 0 until it is sent. ``questions`` counts them, and
     ``answered_at`` is the position at which the last answered one was sent. ``kept_at`` is the time of a kept view, until the view is
     ``loaded`` again; else None. ``version`` is that of a kept view in a catalog of this process. ``is_early``: the question was sent to a
-    server that may lag behind this process.
+    server that may lag behind this process. ``consistency`` is what the open question demands, and ``answered_as`` what its answer proved.
 
     ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
     the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
@@ -35,7 +36,9 @@ class TopicSubscription:
     """
 
     __slots__ = (
+        "answered_as",
         "answered_at",
+        "consistency",
         "is_early",
         "is_question",
         "kept_at",
@@ -75,6 +78,7 @@ class TopicSubscription:
         self.visible_set = ""
         self.is_question = False
         self.questions = self.answered_at = 0
+        self.consistency = self.answered_as = Consistency.STALE
         self.kept_at: float | None = None
         self.version: object = None
         self.unread, self.unread_since = 0, now

@@ -14,6 +14,7 @@ from collections.abc import Callable, Container, Iterator
 from typing import Final
 
 from rostra.common.access.caller import UNKNOWN_TOKEN
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import History, Place, Relation
 from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, for_older_server, weight
 from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
@@ -73,6 +74,8 @@ class Subscriptions:
         """Grows with every change of a view, and with every view that is added or released."""
         self.takes_questions = True
         """Whether the last server answers questions. One of version 0.2 takes each for a subscription."""
+        self.fresh_answers = False
+        """Whether a question to the last server can carry its consistency."""
 
     def __len__(self) -> int:
         return len(self._topics)
@@ -94,10 +97,13 @@ class Subscriptions:
         found.last_used = now
         return found
 
-    def ask(self, topic: Topic, now: float) -> TopicSubscription:
+    def ask(self, topic: Topic, now: float, consistency: Consistency = Consistency.STALE) -> TopicSubscription:
         """Asks about a service or node, or subscribes to it if it was asked often enough. A question that has been sent is asked again,
-        because its answer may be older than this call."""
+        because its answer may be older than this call. A question that reads of different consistency share is a stale one, so that no
+        stale read waits for a leader."""
         found = self._topics.get(topic)
+        if found is not None and found.consistency is not consistency:
+            consistency = Consistency.STALE
         if found is None or (found.is_question and found.subscribed_at):
             found = self._add(topic, now)
             found.questions = 1 if now - found.last_used >= self._idle_s else found.questions + 1
@@ -105,7 +111,7 @@ class Subscriptions:
             once = found.questions <= QUESTIONS or (is_missing and self._missing_subscribed >= MAX_MISSING) or self.history.awaited > 0
             self._missing_subscribed += is_missing and not once
             self._request(found, once=once)
-        found.last_used = now
+        found.last_used, found.consistency = now, consistency
         return found
 
     def give_up(self, subscription: TopicSubscription) -> None:
@@ -302,7 +308,7 @@ class Subscriptions:
         size = answer_size(entries, part.packed_bytes) if part.packed_bytes else sum(map(weight, entries))
         subscription.view = Answer(subscription.topic, self.history.name, part.index, entries, size)
         subscription.view.hides = part.hides
-        return self._answered(subscription, part.index)
+        return self._answered(subscription, part.index, is_fresh=part.fresh)
 
     def _load(self, subscription: TopicSubscription, last: SnapshotPart) -> TopicSubscription | None:
         view, index, example = subscription.make_view(), last.index, self._numbers.get(last.like)
@@ -323,7 +329,7 @@ class Subscriptions:
         else:
             view.load_from(example.view)
         if last.once:
-            return self._answered(subscription, index)
+            return self._answered(subscription, index, is_fresh=last.fresh)
         subscription.kept_at = None
         self.changes += 1
         return self._live(subscription)
@@ -363,7 +369,7 @@ class Subscriptions:
             raise Resync(f"{subscription.topic} was resumed where that was not asked")
         self._outbox.answered(subscription)
         if resumed.once:
-            return self._answered(subscription, resumed.index)
+            return self._answered(subscription, resumed.index, is_fresh=resumed.fresh)
         subscription.resumes_to = resumed.index
         return self._caught_up(subscription)
 
@@ -438,8 +444,19 @@ class Subscriptions:
         once, may_share = subscription.is_question, subscription.may_share and bool(subscription.topic.visible_set)
         subscription.may_share, subscription.is_early = True, once and self.history.awaited > 0
         limit = 0 if subscription.loaded else self._room.view_bytes
+        if not (once and self.fresh_answers) or subscription.is_early:  # only a barrier tells if the log was put back
+            subscription.consistency = Consistency.STALE
         return Subscribe(
-            subscription.number, subscription.topic, index, cluster_id, token, subscription.visible_set, once, may_share, limit
+            subscription.number,
+            subscription.topic,
+            index,
+            cluster_id,
+            token,
+            subscription.visible_set,
+            once,
+            may_share,
+            limit,
+            subscription.consistency,
         )
 
     def _drop(self, subscription: TopicSubscription) -> None:
@@ -469,7 +486,7 @@ class Subscriptions:
         self._lists.discard(subscription)
         return subscription
 
-    def _answered(self, subscription: TopicSubscription, index: int) -> TopicSubscription | None:
+    def _answered(self, subscription: TopicSubscription, index: int, *, is_fresh: bool) -> TopicSubscription | None:
         """Ends a question, and keeps its view. ``index`` is that of the answer. Returns None if the question has to be asked again."""
         if not subscription.is_question:
             raise Resync(f"{subscription.topic} was answered once where that was not asked")
@@ -479,6 +496,7 @@ class Subscriptions:
         del self._numbers[subscription.number], self._topics[subscription.topic]
         if not subscription.is_early:
             subscription.answered_at, subscription.kept_at = subscription.subscribed_at, subscription.last_used
+            subscription.answered_as = subscription.consistency if is_fresh else Consistency.STALE
         elif index == subscription.view.index:
             subscription.kept_at = subscription.last_used
         subscription.forget_stream()

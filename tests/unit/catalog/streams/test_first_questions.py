@@ -88,7 +88,7 @@ class Agent:
         topics, told = (await self.hub.callers.rights(SECRET)).see((topic,)), asyncio.get_running_loop().create_future()
         if reading := self.hub.peek(topics, barrier):
             return reading
-        return await (told if self.hub.ask(topics[0], told.set_result, barrier) else self.hub.read(topics, consistency))
+        return await (told if self.hub.ask(topics[0], told.set_result, consistency) else self.hub.read(topics, consistency))
 
     async def health(self, service: str, tags: tuple[str, ...], passing: bool, consistency: Consistency) -> tuple[object, ...]:
         lookup = lookups.health_service(Fragments("east"), service, tags, (), passing=passing)
