@@ -122,7 +122,7 @@ class ViewRead(Struct, eq=False):
             self._answer(reading)
         elif self._may_block:
             self._loading = self._reply.door.spawn(self._load())
-        elif len(read.topics) > 1 or not self._reply.door.reads.reader.ask(read.topics[0], self._told, barrier):
+        elif len(read.topics) > 1 or not self._reply.door.reads.reader.ask(read.topics[0], self._told, read.consistency):
             self._answer(None)
 
     def _told(self, outcome: Reading | RostraError | None) -> None:
