@@ -536,6 +536,7 @@ class WatchRequest(_message.Message):
     PACE_FIELD_NUMBER: _builtins.int
     RECEIPT_FIELD_NUMBER: _builtins.int
     TOKENS_FIELD_NUMBER: _builtins.int
+    KEEP_FIELD_NUMBER: _builtins.int
     BATCH_FIELD_NUMBER: _builtins.int
     WATCH_ID_FIELD_NUMBER: _builtins.int
     PLACE_FIELD_NUMBER: _builtins.int
@@ -590,6 +591,10 @@ class WatchRequest(_message.Message):
         """Start and stop watching tokens. Only for a server that has set watches_tokens."""
 
     @_builtins.property
+    def keep(self) -> Global___Keep:
+        """Asks whether a kept answer is still right. Only for a server that has said `tells_changes`."""
+
+    @_builtins.property
     def batch(self) -> Global___WatchRequests:
         """Several requests, only to a server that has said `batches`."""
 
@@ -609,6 +614,7 @@ class WatchRequest(_message.Message):
         pace: Global___Pace | None = ...,
         receipt: _builtins.int = ...,
         tokens: Global___WatchTokens | None = ...,
+        keep: Global___Keep | None = ...,
         batch: Global___WatchRequests | None = ...,
         watch_id: _builtins.int = ...,
         place: Global___LogPlace | None = ...,
@@ -619,11 +625,11 @@ class WatchRequest(_message.Message):
         batches: _builtins.bool = ...,
         packed_layout: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "content", b"content", "hello", b"hello", "pace", b"pace", "place", b"place", "receipt", b"receipt", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "content", b"content", "hello", b"hello", "keep", b"keep", "pace", b"pace", "place", b"place", "receipt", b"receipt", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "batches", b"batches", "content", b"content", "datacenters", b"datacenters", "hello", b"hello", "may_wait", b"may_wait", "pace", b"pace", "packed_layout", b"packed_layout", "place", b"place", "prompt_barriers", b"prompt_barriers", "receipt", b"receipt", "receipts", b"receipts", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "batches", b"batches", "content", b"content", "datacenters", b"datacenters", "hello", b"hello", "keep", b"keep", "may_wait", b"may_wait", "pace", b"pace", "packed_layout", b"packed_layout", "place", b"place", "prompt_barriers", b"prompt_barriers", "receipt", b"receipt", "receipts", b"receipts", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "subscribe", "unsubscribe", "barrier", "pace", "receipt", "tokens", "batch"]  # noqa: Y015
+    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "subscribe", "unsubscribe", "barrier", "pace", "receipt", "tokens", "keep", "batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 
@@ -696,6 +702,7 @@ class Subscribe(_message.Message):
     MAX_BYTES_FIELD_NUMBER: _builtins.int
     ONCE_FIELD_NUMBER: _builtins.int
     CONSISTENCY_FIELD_NUMBER: _builtins.int
+    MARK_FIELD_NUMBER: _builtins.int
     subscription: _builtins.int
     """Chosen by the client, unique on the stream."""
     resume_index: _builtins.int
@@ -720,6 +727,10 @@ class Subscribe(_message.Message):
     """With `once`: the server answers when its state is this fresh, with the rights that the token has then. If it cannot get so far, it
     answers without `fresh`. Unspecified: stale. Only for a server that has said `fresh_answers`. Since 0.6.
     """
+    mark: _builtins.int
+    """With `once`, not 0: the client keeps the answer. If that has `once` and entries, it counts as confirmed, as after a Keep with this mark.
+    Only for a server that has said `tells_changes`. Since 0.6.
+    """
     @_builtins.property
     def topic(self) -> Global___Topic:
         """What to watch."""
@@ -738,14 +749,81 @@ class Subscribe(_message.Message):
         max_bytes: _builtins.int = ...,
         once: _builtins.bool = ...,
         consistency: _common_pb2.Consistency.ValueType = ...,
+        mark: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["topic", b"topic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["consistency", b"consistency", "datacenter", b"datacenter", "max_bytes", b"max_bytes", "may_share", b"may_share", "once", b"once", "resume_cluster_id", b"resume_cluster_id", "resume_index", b"resume_index", "subscription", b"subscription", "token", b"token", "topic", b"topic", "visible_set", b"visible_set"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["consistency", b"consistency", "datacenter", b"datacenter", "mark", b"mark", "max_bytes", b"max_bytes", "may_share", b"may_share", "once", b"once", "resume_cluster_id", b"resume_cluster_id", "resume_index", b"resume_index", "subscription", b"subscription", "token", b"token", "topic", b"topic", "visible_set", b"visible_set"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Subscribe: _TypeAlias = Subscribe  # noqa: Y015
+
+@_typing.final
+class Keep(_message.Message):
+    """Keep names an answer about a service or node that the client keeps without a subscription. The server answers with a KeptNotice. If that
+    confirms the answer, one more follows when the topic changes, or when the server has to forget the answer. Since 0.6.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MARK_FIELD_NUMBER: _builtins.int
+    TOPIC_FIELD_NUMBER: _builtins.int
+    INDEX_FIELD_NUMBER: _builtins.int
+    mark: _builtins.int
+    """Chosen by the client, not 0. It replaces an earlier answer with this mark."""
+    index: _builtins.int
+    """The index of the answer. It must be of the server's log."""
+    @_builtins.property
+    def topic(self) -> Global___Topic:
+        """A service or node."""
+
+    def __init__(
+        self,
+        *,
+        mark: _builtins.int = ...,
+        topic: Global___Topic | None = ...,
+        index: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["topic", b"topic"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "mark", b"mark", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Keep: _TypeAlias = Keep  # noqa: Y015
+
+@_typing.final
+class KeptNotice(_message.Message):
+    """KeptNotice says what has become of a kept answer. Without changed_index and confirmed, the server has forgotten it. What a token may see
+    is not a part of this: TokenStates tell that.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MARK_FIELD_NUMBER: _builtins.int
+    CHANGED_INDEX_FIELD_NUMBER: _builtins.int
+    CONFIRMED_FIELD_NUMBER: _builtins.int
+    mark: _builtins.int
+    """The mark of the answer. 0: the server has forgotten all answers, and the client may name them again."""
+    changed_index: _builtins.int
+    """Not 0: the topic changed at this log index, so an answer with a lower index is outdated."""
+    confirmed: _builtins.bool
+    """The topic has not changed, and the server will tell when it does."""
+    def __init__(
+        self,
+        *,
+        mark: _builtins.int = ...,
+        changed_index: _builtins.int = ...,
+        confirmed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed_index", b"changed_index", "confirmed", b"confirmed", "mark", b"mark"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeptNotice: _TypeAlias = KeptNotice  # noqa: Y015
 
 @_typing.final
 class Unsubscribe(_message.Message):
@@ -970,6 +1048,7 @@ class WatchResponse(_message.Message):
     RESUMED_FIELD_NUMBER: _builtins.int
     FRAGMENT_FIELD_NUMBER: _builtins.int
     TOKENS_FIELD_NUMBER: _builtins.int
+    KEPT_FIELD_NUMBER: _builtins.int
     BATCH_FIELD_NUMBER: _builtins.int
     PLACE_FIELD_NUMBER: _builtins.int
     RELATION_FIELD_NUMBER: _builtins.int
@@ -977,6 +1056,7 @@ class WatchResponse(_message.Message):
     DATACENTERS_FIELD_NUMBER: _builtins.int
     BATCHES_FIELD_NUMBER: _builtins.int
     FRESH_ANSWERS_FIELD_NUMBER: _builtins.int
+    TELLS_CHANGES_FIELD_NUMBER: _builtins.int
     relation: Global___PlaceRelation.ValueType
     """With Hello: what the client's place is to the log."""
     watches_tokens: _builtins.bool
@@ -985,6 +1065,8 @@ class WatchResponse(_message.Message):
     """With Hello: the server understands WatchRequests and Subscribe.once."""
     fresh_answers: _builtins.bool
     """With Hello: the server understands Subscribe.consistency. Since 0.6."""
+    tells_changes: _builtins.bool
+    """With Hello: the server understands Keep and Subscribe.mark. Since 0.6."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Accepts the stream, and names the cluster."""
@@ -1022,6 +1104,10 @@ class WatchResponse(_message.Message):
         """What some of the watched tokens may do."""
 
     @_builtins.property
+    def kept(self) -> Global___KeptNotice:
+        """What has become of an answer that the client keeps."""
+
+    @_builtins.property
     def batch(self) -> Global___WatchResponses:
         """Several responses, only to a client that has said `batches`."""
 
@@ -1047,6 +1133,7 @@ class WatchResponse(_message.Message):
         resumed: Global___TopicResumed | None = ...,
         fragment: Global___WatchFragment | None = ...,
         tokens: Global___TokenStates | None = ...,
+        kept: Global___KeptNotice | None = ...,
         batch: Global___WatchResponses | None = ...,
         place: Global___LogPlace | None = ...,
         relation: Global___PlaceRelation.ValueType = ...,
@@ -1054,12 +1141,13 @@ class WatchResponse(_message.Message):
         datacenters: Global___DatacenterList | None = ...,
         batches: _builtins.bool = ...,
         fresh_answers: _builtins.bool = ...,
+        tells_changes: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "place", b"place", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "kept", b"kept", "place", b"place", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "batches", b"batches", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "fresh_answers", b"fresh_answers", "hello", b"hello", "place", b"place", "relation", b"relation", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens", "watches_tokens", b"watches_tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "batches", b"batches", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "fresh_answers", b"fresh_answers", "hello", b"hello", "kept", b"kept", "place", b"place", "relation", b"relation", "resumed", b"resumed", "snapshot", b"snapshot", "tells_changes", b"tells_changes", "tokens", b"tokens", "watches_tokens", b"watches_tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "snapshot", "delta", "barrier_reached", "ended", "contact", "resumed", "fragment", "tokens", "batch"]  # noqa: Y015
+    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "snapshot", "delta", "barrier_reached", "ended", "contact", "resumed", "fragment", "tokens", "kept", "batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 
