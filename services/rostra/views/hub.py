@@ -51,7 +51,7 @@ from rostra.common.rpc.timeouts import timeout_in_steps
 from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.telemetry.refusals import Refusals
 from rostra.common.tracing.steps import NO_STEP, STEP
-from rostra.errors import NoLeader, NotReady, NotServed, RostraError
+from rostra.errors import Busy, NoLeader, NotReady, NotServed, RostraError
 from rostra.views.agreement import Agreement
 from rostra.views.barriers import Barrier
 from rostra.views.callers import Callers, DownPolicy
@@ -292,6 +292,11 @@ class Hub:
             self._loop.call_soon(tell, error)
         return True
 
+    def subscribe(self, topics: Sequence[Topic]) -> None:
+        if not self._reads_near and (name := self._name_in(topics)) is not None:
+            with contextlib.suppress(Busy):  # the read reports it
+                self._find(name, self._loop.time())
+
     def _can_ask(self, name: Topic, now: float) -> bool:
         if not self._watch_driver.upstream or self._subscriptions.history.awaited or self._questions.is_stopped:
             return False
@@ -300,7 +305,11 @@ class Hub:
     @property
     def _needs_no_barrier(self) -> bool:
         """Whether a question carries its consistency. Beside the catalog, a barrier and a direct call cost less."""
-        return self._watch_driver.answers_fresh and (self._near_topics is None or not self._watch_driver.is_near)
+        return self._watch_driver.answers_fresh and not self._reads_near
+
+    @property
+    def _reads_near(self) -> bool:
+        return self._near_topics is not None and self._watch_driver.is_near
 
     def _add_question(
         self, name: Topic, tell: Tell, consistency: Consistency, barrier: Barrier | None, began: float, timeout_s: float
@@ -594,9 +603,12 @@ class Hub:
     def _recall(self, name: Topic) -> Reading | None:
         """Returns the kept view, with its age. An empty one counts as unknown, because the name may exist by now."""
         kept = self._subscriptions.kept(name)
-        if kept is None or kept.kept_at is None or not len(kept.view) or not self._may_still_see(kept):
+        valid_at = None if kept is None else self._subscriptions.confirmations.valid_at(kept)
+        if kept is None or valid_at is None or not len(kept.view) or not self._may_still_see(kept):
             return None
-        contact, age_ms = self.contact, round((self._loop.time() - kept.kept_at) * 1000)
+        if self._near_topics is not None and self._near_topics.version(name)[0] > kept.view.index:
+            return None
+        contact, age_ms = self.contact, round((self._loop.time() - valid_at) * 1000)
         contact = replace(contact, known_leader=False, last_contact_ms=max(contact.last_contact_ms, age_ms))
         return Reading((kept.view,), contact, Consistency.STALE)
 
@@ -606,7 +618,7 @@ class Hub:
             return True
         rights = self.callers.rights_now("")
         seen = None if rights is None else rights.caller.visible_set(Resource.NODE, Resource.SERVICE)
-        return seen in (kept.visible_set, unrestricted().visible_set(Resource.NODE, Resource.SERVICE))
+        return seen == kept.visible_set or (not kept.view.hides and seen == unrestricted().visible_set(Resource.NODE, Resource.SERVICE))
 
     async def _live(self, topics: Sequence[Topic], pins: Pins) -> None:
         """Waits until all topics are live. The topics are pinned: if reads ask for more

@@ -64,7 +64,8 @@ class Reader(Protocol):
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         """Returns the views, as fresh as ``consistency`` demands. Default and consistent reads wait up to ``timeout_s`` (None: the hold
         time) for a leader, then raise ``NoLeader``. A stale read returns the current views, or raises ``NotReady`` if there never was a
-        snapshot. If no server answers about one service or node, it returns the last answer, with its age in ``contact``."""
+        snapshot. If no server answers about one service or node, it returns the last answer unless that has changed, with its age in
+        ``contact``."""
         ...
 
     async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
@@ -93,6 +94,10 @@ class BarrierReader(Reader, Protocol):
     def ask(self, topic: Topic, tell: Tell, consistency: Consistency = Consistency.STALE) -> bool:
         """The reading is as fresh as ``consistency`` demands; the caller needs no barrier and no ``peek``. Returns False if the name is
         subscribed, or if no server can be asked now."""
+        ...
+
+    def subscribe(self, topics: Sequence[Topic]) -> None:
+        """Makes the next read of one service or node a subscription, not a question. Does nothing beside the catalog."""
         ...
 
 

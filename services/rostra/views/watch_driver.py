@@ -29,6 +29,7 @@ from rostra.common.role_clients.messages import (
     BarrierAnswer,
     Delta,
     Ended,
+    KeptNotice,
     Pace,
     Receipt,
     Resumed,
@@ -78,6 +79,7 @@ class WatchDriver:
             positions, max_topics=limits.max_topics, idle_s=limits.idle_s, kept_bytes=limits.kept_bytes, view_bytes=limits.view_bytes
         )
         self.subscriptions.clock = lambda: self._loop.time()
+        self._confirmations = self.subscriptions.confirmations
         self.tokens = TokenWatch(self, self.subscriptions.history, hold_s)
         self.barriers: Barriers[asyncio.Future[Barrier]] = Barriers(positions, rng, hold_s, lambda: self._loop.create_future())
         self.upstream = ""
@@ -329,7 +331,7 @@ class WatchDriver:
         if not is_same_cluster or stream.relation is Relation.OTHER:
             self._drop_views(upstream.address, was_put_back=is_same_cluster)
         self.subscriptions.fresh_answers = stream.fresh_answers
-        self.subscriptions.open(stream.cluster_id, stream.relation)
+        self.subscriptions.open(stream.cluster_id, stream.relation, tells_changes=stream.tells_changes)
         self.subscriptions.takes_questions = stream.batches
         self.tokens.open(as_topics=not stream.watches_tokens)
         if not stream.batches:
@@ -371,6 +373,8 @@ class WatchDriver:
             self._to_send.clear()
             await self._send_tokens(stream)
             requests: list[WatchRequest] = list(itertools.islice(iter(self.subscriptions.take, None), GROUP_MESSAGES))
+            if self._confirmations.has_requests:
+                requests += self._confirmations.take(self.subscriptions.history.name)
             requests += self._receipts
             self._receipts.clear()
             if (pace := self._take_pace()) is not None:
@@ -427,8 +431,10 @@ class WatchDriver:
 
     async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
         while True:
-            self.driver.heard(self._loop.time())
+            self.driver.heard(now := self._loop.time())
             self.subscriptions.history.reached(stream.place)
+            if not self.subscriptions.history.awaited:
+                self._confirmations.heard_at = now
             if isinstance(event, Contact):
                 self._reported(stream, upstream, event)
             else:
@@ -440,7 +446,7 @@ class WatchDriver:
                 self.update_applied()
             event = await stream.receive()
 
-    def _take(self, event: Delta | BarrierAnswer | SnapshotPart | Resumed | TokenStates | Ended) -> None:
+    def _take(self, event: Delta | BarrierAnswer | SnapshotPart | Resumed | TokenStates | Ended | KeptNotice) -> None:
         match event:
             case Delta():
                 self._came_live(self.subscriptions.delta(event))
@@ -463,11 +469,13 @@ class WatchDriver:
                 self.tokens.told(event)
             case Ended():
                 self._ended(event)
+            case KeptNotice():
+                self.subscriptions.notice(event)
 
     def settle(self) -> None:
         """Does what the last call of ``subscriptions`` has left for the driver."""
         subscriptions = self.subscriptions
-        if subscriptions.has_requests:
+        if subscriptions.has_requests or self._confirmations.has_requests:
             self._to_send.set()
         while subscriptions.settled:
             self._came_live(subscriptions.settled.popleft())

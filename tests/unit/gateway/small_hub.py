@@ -121,6 +121,9 @@ class SmallHub:
         views = tuple(self.views.get(topic) or self._load(topic) for topic in topics)
         return Reading(views, self.contact, barrier.consistency if barrier else Consistency.STALE)
 
+    def subscribe(self, topics) -> None:
+        pass
+
     def ask(self, topic, tell, consistency=Consistency.STALE) -> bool:
         return False
 

@@ -195,14 +195,15 @@ async def test_the_server_that_is_left_brings_back_no_token_that_the_hub_saw_del
 
 
 @in_virtual_time
-async def test_without_any_server_a_kept_answer_serves_up_to_its_greatest_age(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rostra.views.subscriptions.table.MAX_AGE_S", 30.0)
+async def test_of_a_server_that_tells_no_changes_only_the_last_answers_serve_in_an_outage() -> None:
     async with running() as (world, hub, _):
+        world.cluster.register("n2", "db")
+        assert await stale(hub, DB) == ["n2"]
+        await asyncio.sleep(20.0)
         assert await stale(hub, WEB) == ["n1"]
         for catalog in world.catalogs:
             catalog.die()
-        await asyncio.sleep(20.0)
+        await asyncio.sleep(60.0)
         assert await stale(hub, WEB) == ["n1"]
-        await asyncio.sleep(20.0)
         with pytest.raises(NotReady):
-            await stale(hub, WEB)
+            await stale(hub, DB)

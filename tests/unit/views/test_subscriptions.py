@@ -14,7 +14,8 @@ from rostra.common.model.topics import NODES, SERVICES, Entry, Topic, TopicKind,
 from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import NoLeader, NotReady, Resync
 from rostra.views.barriers import Barrier
-from rostra.views.subscriptions.kept import MANY, MAX_AGE_S, MAX_MISSING, UNREAD_S
+from rostra.views.subscriptions.confirmations import RECENT_S
+from rostra.views.subscriptions.kept import MAX_MISSING
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
 
@@ -235,16 +236,6 @@ def answer(subscriptions: Subscriptions, topic: Topic, *keys: str, now: float = 
     return request.once
 
 
-@pytest.mark.parametrize(("pause_s", "left"), [(UNREAD_S / 1500, 1500), (UNREAD_S, MANY)])
-def test_of_ever_new_names_only_the_recent_ones_or_the_last_are_kept(subscriptions: Subscriptions, pause_s: float, left: int) -> None:
-    subscriptions.open(CLUSTER)
-    topics = [Topic(TopicKind.SERVICE, f"s{number}") for number in range(2000)]
-    for number, topic in enumerate(topics):
-        answer(subscriptions, topic, "a", now=number * pause_s)
-    kept = [topic for topic in topics if subscriptions.kept(topic) is not None]
-    assert kept in (topics[-left:], topics[-left - 1 :])
-
-
 def test_kept_answers_are_bounded_in_bytes_and_random_names_displace_none(line: Line) -> None:
     subscriptions = Subscriptions(line, max_topics=4, idle_s=600.0, kept_bytes=20_000)
     subscriptions.open(CLUSTER)
@@ -277,14 +268,14 @@ def test_only_a_question_that_is_not_sent_yet_is_shared(subscriptions: Subscript
     assert web.answered_at > since
 
 
-def test_a_kept_answer_serves_up_to_an_age_and_is_resumed_after_it(subscriptions: Subscriptions) -> None:
+def test_the_answer_of_a_server_that_tells_no_changes_counts_for_seconds_and_is_resumed_after_them(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
-    subscriptions.clock = lambda: MAX_AGE_S
+    subscriptions.confirmations.heard_at = RECENT_S
     assert subscriptions.kept(WEB) is not None
-    subscriptions.clock = lambda: MAX_AGE_S + 1
+    subscriptions.confirmations.heard_at = RECENT_S + 1
     assert subscriptions.kept(WEB) is None
-    web = subscriptions.ask(WEB, MAX_AGE_S + 1)
+    web = subscriptions.ask(WEB, RECENT_S + 1)
     assert subscriptions.kept(WEB) is None, "a question without an answer does not renew it"
     subscriptions.resumed(Resumed(sent(subscriptions)[-1].subscription, 10, once=True))
     assert subscriptions.kept(WEB) is web

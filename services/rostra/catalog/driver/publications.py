@@ -12,6 +12,7 @@ from operator import attrgetter
 from typing import Final, TypeAlias, overload
 
 from rostra.catalog.core.state import ApplyResult, CatalogState
+from rostra.catalog.driver.kept_answers import KeptAnswers
 from rostra.catalog.driver.publisher import Feed, Publisher
 from rostra.catalog.driver.topic_parts import TopicParts
 from rostra.catalog.driver.watched_keys import WatchedKeys
@@ -57,6 +58,7 @@ class Publications:
         self._changed: dict[Topic, dict[str, int]] = {}
         self._loading: dict[Topic, TopicParts] = {}
         """Topics with feeds that wait for their entries, in the order of their next slices."""
+        self.kept = KeptAnswers()
         self.on_access_change: AccessListener = lambda index, keys: None
 
     def __len__(self) -> int:
@@ -122,6 +124,7 @@ class Publications:
         for topic, keys in applied.touched.items():
             if topic in self._topics or topic == ACCESS_TOPIC:
                 self._changed.setdefault(topic, {}).update(dict.fromkeys(keys, index))
+            self.kept.changed(topic, index)
             self._wake(topic)
         if applied.keys:
             self._publish_keys(index, applied.keys)
@@ -169,6 +172,7 @@ class Publications:
         """Replaces the state. Every watcher gets a new snapshot of its topics."""
         self._state = state
         self._changed = {}
+        self.kept.forget_all()
         for parts in self._topics.values():
             parts.reload()
             self._load_later(parts)

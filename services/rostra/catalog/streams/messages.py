@@ -14,6 +14,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import Place
 from rostra.common.model.proto import topic_from_proto
 from rostra.common.model.topics import KEY_KINDS, Topic, TopicKind
+from rostra.common.role_clients.messages import KeptNotice
 from rostra.common.role_clients.streams import in_groups
 from rostra.common.rpc.status import detail_from_error
 from rostra.common.rpc.time_slices import TimeSlice
@@ -150,6 +151,8 @@ def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
         case SendResumed():
             message.resumed.subscription, message.resumed.index = send.subscription, send.index
             message.resumed.once, message.resumed.fresh = send.once, send.fresh
+        case KeptNotice():
+            message.kept.mark, message.kept.changed_index, message.kept.confirmed = send.mark, send.changed_index, send.is_confirmed
         case SendEnded():
             message.ended.subscription = send.subscription
             message.ended.error.CopyFrom(detail_from_error(send.error))

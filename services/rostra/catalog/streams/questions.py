@@ -1,13 +1,14 @@
-"""Answers about one service or node, straight from the state: they need no publisher, and leave nothing behind."""
+"""Answers about one service or node, straight from the state: they need no publisher."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from rostra.catalog.driver.kept_answers import Keeper
 from rostra.catalog.driver.publisher import MAX_PART_BYTES, EncodedPart
 from rostra.catalog.driver.topic_parts import encode_entry
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.store.topic_types import normalized, topic_entries
+from rostra.catalog.store.topic_types import exists, normalized, topic_entries
 from rostra.catalog.store.visibility import limited, shows
 from rostra.catalog.streams.watch_stream import SendPart, SendResumed
 from rostra.common.access.caller import Caller
@@ -15,8 +16,9 @@ from rostra.common.model.access import ANONYMOUS_SECRET
 from rostra.common.model.history import Place, Relation
 from rostra.common.model.packed_instances import pack
 from rostra.common.model.topics import ACCESS_TOPIC, NAMED, Topic, TopicKind
-from rostra.common.role_clients.messages import SnapshotPart
+from rostra.common.role_clients.messages import KeptNotice, SnapshotPart
 from rostra.v1 import catalog_stream_pb2
+from rostra.views.view import name_bytes
 
 MAX_ENTRIES: Final = 64
 """A topic with more entries is subscribed: it is sent in parts, and after a change only what changed is read."""
@@ -75,6 +77,24 @@ class Questions:
                 return None
         part = EncodedPart(content.index, encoded, more=False, hides=content.hides)
         return SendPart(request.subscription, part, content.visible_set, once=True, fresh=is_fresh)
+
+    def remember(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
+        """Remembers an answer that was just given. A name that does not exist takes no room, because an empty answer never serves."""
+        topic = normalized(topic)
+        if name_bytes(topic):
+            keeper.tell(KeptNotice(mark))
+        elif exists(self._driver.state.store, topic) or index > self._driver.state.applied_index:  # a server that lags may lack the name
+            self._driver.publications.kept.add(keeper, mark, topic, index)
+
+    def confirm(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
+        """Answers ``Keep``. It needs no token, because each question tells the index of a name too."""
+        if topic.kind not in NAMED or name_bytes(topic):
+            keeper.tell(KeptNotice(mark))
+        elif (changed_index := self._driver.state.topics.of(normalized(topic))) > index:
+            keeper.tell(KeptNotice(mark, changed_index))
+        else:
+            self.remember(keeper, mark, topic, index)
+            keeper.tell(KeptNotice(mark, is_confirmed=True))
 
     def _visible_set(self, topic: Topic, caller: Caller) -> str:
         return limited(topic, caller).visible_set if self._access.is_on else ""

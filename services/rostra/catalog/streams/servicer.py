@@ -35,6 +35,7 @@ from rostra.catalog.streams.questions import Questions
 from rostra.catalog.streams.reports import Reports
 from rostra.catalog.streams.results import StreamResults
 from rostra.catalog.streams.topic_lists import TopicLists
+from rostra.catalog.streams.watch_stream import SendPart
 from rostra.catalog.streams.watcher import Watcher
 from rostra.catalog.streams.writes import StreamWrites
 from rostra.common.access.caller import UNKNOWN_TOKEN, Caller
@@ -175,7 +176,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         check_hello(opening.hello, self._driver.cluster_id)
         watch = Watcher(opening, self._wakes, self._token_watches)
         welcome = await self._welcome(opening, watch)
-        welcome.batches = welcome.watches_tokens = welcome.fresh_answers = True
+        welcome.batches = welcome.watches_tokens = welcome.fresh_answers = welcome.tells_changes = True
         self._add_datacenters(watch, welcome)
         yield welcome
         if self._access.refusal:  # closed meanwhile
@@ -216,6 +217,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             if self._watches_by_id.get(opening.watch_id) is watch:
                 del self._watches_by_id[opening.watch_id]
             metrics.WATCHES.set(len(self._watches))
+            self._driver.publications.kept.close(watch.keeper)
             watch.close()
 
     async def GetBarrier(self, request: catalog_stream_pb2.GetBarrierRequest, context: Any) -> catalog_stream_pb2.GetBarrierResponse:
@@ -298,6 +300,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     case "unsubscribe":
                         watch.forget(request.unsubscribe.subscription)
                         watch.session.unsubscribe(request.unsubscribe.subscription)
+                    case "keep":
+                        self._keep(watch, request.keep)
                     case "tokens":
                         watch.take_tokens(request.tokens)
                     case "barrier":
@@ -321,6 +325,14 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.coming.discard(request.subscription)
             self._subscribe(watch, request, stream_tasks)
             self._wakes.hurry(watch.changed.set)
+
+    def _keep(self, watch: Watcher, request: catalog_stream_pb2.Keep) -> None:
+        try:
+            if not request.mark:
+                raise BadRequest("keep.mark must not be 0", field="keep.mark")
+            self.questions.confirm(watch.keeper, request.mark, topic_of(request.topic), request.index)
+        except RostraError as error:
+            watch.end(error)
 
     def _ask_fresh(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
         """Answers a question when the state is as fresh as it demands: under a lease, at once."""
@@ -409,6 +421,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             answer = self.questions.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
             if answer is not None:
                 watch.session.answer(answer)
+                if request.mark:
+                    index = answer.part.index if isinstance(answer, SendPart) else request.resume_index
+                    self.questions.remember(watch.keeper, request.mark, topic, max(index, request.resume_index if resumes else 0))
                 return
         publisher: Feed
         if topic.kind is TopicKind.ACCESS and topic.name:

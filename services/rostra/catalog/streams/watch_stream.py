@@ -26,7 +26,7 @@ from msgspec.structs import replace
 from rostra.catalog.driver.publisher import EncodedDelta, EncodedPart, Feed, Publisher, Snapshot
 from rostra.common.model.consistency import Contact
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic
-from rostra.common.role_clients.messages import UNASKED
+from rostra.common.role_clients.messages import UNASKED, KeptNotice
 from rostra.errors import Busy, RostraError, Unsupported
 from rostra.views.view import name_bytes
 
@@ -85,7 +85,7 @@ class SendContact(Struct, frozen=True):
     contact: Contact
 
 
-Send: TypeAlias = SendDelta | SendPart | SendResumed | SendEnded | SendReached | SendContact
+Send: TypeAlias = SendDelta | SendPart | SendResumed | SendEnded | SendReached | SendContact | KeptNotice
 
 
 class _Line:

@@ -8,6 +8,7 @@ from functools import partial
 
 from msgspec import Struct
 
+from rostra.catalog.driver.kept_answers import Keeper
 from rostra.catalog.serving.token_topics import TokenPublisher
 from rostra.catalog.serving.token_watches import SendTokens, StreamTokens, TokenWatches
 from rostra.catalog.streams.backlog import Backlog
@@ -41,6 +42,7 @@ class Watcher:
         wake = partial(_wake, wakes, self.changed)
         self.session = WatchState(wake, prompt_barriers=opening.prompt_barriers, receipts=opening.receipts)
         self.listener = Listener(self.session.tell_contact)
+        self.keeper = Keeper(self.session.answer)
         self.tokens = StreamTokens(token_watches, wake)
         self.barriers = 0
         self.done = False

@@ -34,6 +34,8 @@ from rostra.common.role_clients.messages import (
     BarrierRequest,
     Delta,
     Ended,
+    Keep,
+    KeptNotice,
     Pace,
     Receipt,
     Resumed,
@@ -162,6 +164,8 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.batches = False
         self.fresh_answers = False
         """Whether a question can carry its consistency."""
+        self.tells_changes = False
+        """Whether the server confirms kept answers, and tells when they change."""
         self.relation = Relation.SAME
         self.place = Place()
         self.watches_tokens = False
@@ -174,6 +178,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # an older server compares nothing
         self.batches = message.batches
         self.fresh_answers = message.fresh_answers
+        self.tells_changes = message.tells_changes
         self.watches_tokens = message.watches_tokens
         self._take_datacenters(message)
 
@@ -291,11 +296,15 @@ def _watch_request(request: WatchRequest) -> catalog_stream_pb2.WatchRequest:
             subscribe.subscription, subscribe.token, subscribe.visible_set = request.subscription, request.token, request.visible_set
             subscribe.topic.CopyFrom(topic_to_proto(request.topic))
             subscribe.once, subscribe.may_share, subscribe.max_bytes = request.once, request.may_share, request.max_bytes
+            subscribe.mark = request.mark
             if request.resume_index or request.resume_cluster_id:
                 subscribe.resume_index, subscribe.resume_cluster_id = request.resume_index, request.resume_cluster_id
             if request.consistency is not Consistency.STALE:
                 subscribe.consistency = common_pb2.Consistency.ValueType(request.consistency.value)
             return message
+        case Keep():
+            keep = catalog_stream_pb2.Keep(mark=request.mark, topic=topic_to_proto(request.topic), index=request.index)
+            return catalog_stream_pb2.WatchRequest(keep=keep)
         case Unsubscribe():
             return catalog_stream_pb2.WatchRequest(unsubscribe=catalog_stream_pb2.Unsubscribe(subscription=request.subscription))
         case Receipt():
@@ -338,6 +347,8 @@ async def _watch_event(message: catalog_stream_pb2.WatchResponse) -> WatchEvent 
             return Ended(message.ended.subscription, error_from_detail(message.ended.error))
         case "barrier_reached":
             return _barrier_answer(message.barrier_reached)
+        case "kept":
+            return KeptNotice(message.kept.mark, message.kept.changed_index, message.kept.confirmed)
         case "tokens":
             return token_states(message.tokens)
         case "contact":

@@ -17,6 +17,8 @@ from rostra.errors import RostraError
 
 UNASKED: Final = 0
 """Barrier number 0: a progress message without a request, for the watcher's own writes."""
+ALL_MARKS: Final = 0
+"""The mark in a notice about all kept answers."""
 REPORT_S: Final = 1.0
 """A server reports its freshness at this interval, unless a ``Pace`` permits a longer one."""
 IDLE_REPORT_S: Final = 4.0
@@ -30,7 +32,8 @@ class Subscribe:
     """Starts watching ``topic`` with the rights of a token; empty: the anonymous token. The server resumes after ``resume_index`` of that
     cluster if it can, and if the token may still see ``visible_set``. Otherwise, and for index 0, it sends a snapshot.
     ``once``: the present content is enough. ``may_share``: the server may use ``SnapshotPart.like`` and ``Delta.also``.
-    ``max_bytes``: the server may refuse a topic whose view would be larger. ``consistency``: how fresh the answer to ``once`` should be."""
+    ``max_bytes``: the server may refuse a topic whose view would be larger. ``consistency``: how fresh the answer to ``once`` should be.
+    ``mark``: the server confirms that answer, as after ``Keep``."""
 
     subscription: int
     topic: Topic
@@ -42,6 +45,15 @@ class Subscribe:
     may_share: bool = False
     max_bytes: int = field(default=0, compare=False)
     consistency: Consistency = Consistency.STALE
+    mark: int = 0
+
+
+class Keep(Struct, frozen=True):
+    """Asks whether the answer with this index is still right, and for one ``KeptNotice`` when it no longer is."""
+
+    mark: int
+    topic: Topic
+    index: int
 
 
 class Unsubscribe(Struct, frozen=True):
@@ -70,7 +82,7 @@ class Receipt(Struct, frozen=True):
     number: int
 
 
-WatchRequest: TypeAlias = Subscribe | Unsubscribe | BarrierRequest | Pace | Receipt
+WatchRequest: TypeAlias = Subscribe | Unsubscribe | BarrierRequest | Pace | Receipt | Keep
 
 
 class SnapshotPart(Struct, frozen=True):
@@ -130,7 +142,15 @@ class BarrierAnswer(Struct, frozen=True):
     error: RostraError | None = None
 
 
-WatchEvent: TypeAlias = SnapshotPart | Delta | Resumed | Ended | BarrierAnswer | Contact | TokenStates
+class KeptNotice(Struct, frozen=True):
+    """A kept answer is confirmed, or its topic changed at ``changed_index``. With neither, the server has forgotten the answer."""
+
+    mark: int
+    changed_index: int = 0
+    is_confirmed: bool = False
+
+
+WatchEvent: TypeAlias = KeptNotice | SnapshotPart | Delta | Resumed | Ended | BarrierAnswer | Contact | TokenStates
 
 
 class WriteResult(Struct, frozen=True):

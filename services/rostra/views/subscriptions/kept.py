@@ -1,6 +1,7 @@
 """The views of answered questions and of released topics.
 
-A kept view is not updated. But the next question or subscription resumes from it, and it serves while no server does, up to an age.
+A kept view is not updated. But the next question or subscription resumes from it, and it serves while no server does, unless it has
+changed (``confirmations``).
 """
 
 from __future__ import annotations
@@ -16,13 +17,6 @@ from rostra.views.view import View, name_bytes
 
 MAX_MISSING: Final = 1024
 """Most names without entries that are kept, and most that repeated reads subscribe between two sweeps."""
-MAX_AGE_S: Final = 3600.0
-"""An older view does not serve, because its addresses may belong to other programs by now. The age has two parts: from the last read to the
-outage, and the outage so far. An hour covers a name that is read every few minutes, and the time to bring servers back."""
-MANY: Final = 1024
-UNREAD_S: Final = 900.0
-"""Beyond ``MANY`` answers, each new one displaces one that was not read for this time: nobody reports that its name was deleted. No answers
-arrive during an outage, so nothing is displaced then."""
 KEPT_OVERHEAD: Final = 2048
 """Bytes that a kept view takes besides its entries."""
 
@@ -68,9 +62,6 @@ class Kept:
         elif size <= self._max_bytes // 4:
             self._answers[subscription.topic] = (subscription, size)
             self._bytes += size
-            oldest = next(iter(self._answers.values()))[0]
-            if len(self._answers) > MANY and (subscription.kept_at or 0.0) - (oldest.kept_at or 0.0) > UNREAD_S:
-                self.take(oldest.topic)
             while self._bytes > self._max_bytes:
                 self.take(next(iter(self._answers)))
 

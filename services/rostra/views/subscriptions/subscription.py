@@ -29,6 +29,9 @@ class TopicSubscription:
     ``loaded`` again; else None. ``version`` is that of a kept view in a catalog of this process. ``is_early``: the question was sent to a
     server that may lag behind this process. ``consistency`` is what the open question demands, and ``answered_as`` what its answer proved.
 
+    ``mark`` names a kept view on the stream, and ``confirmed_in`` is the round in which a server confirmed it (``confirmations``).
+    ``changed_index`` is that of the last change that a server has reported without its content.
+
     ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
     the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
     subscription. ``refusal`` is why the topic was given up, unless its rights changed. ``refused`` are the secrets that the server has
@@ -36,8 +39,11 @@ class TopicSubscription:
     """
 
     __slots__ = (
+        "__weakref__",
         "answered_as",
         "answered_at",
+        "changed_index",
+        "confirmed_in",
         "consistency",
         "is_early",
         "is_question",
@@ -45,6 +51,7 @@ class TopicSubscription:
         "last_used",
         "live_at",
         "loaded",
+        "mark",
         "may_share",
         "number",
         "offered",
@@ -79,6 +86,7 @@ class TopicSubscription:
         self.is_question = False
         self.questions = self.answered_at = 0
         self.consistency = self.answered_as = Consistency.STALE
+        self.mark = self.confirmed_in = self.changed_index = 0
         self.kept_at: float | None = None
         self.version: object = None
         self.unread, self.unread_since = 0, now
@@ -113,6 +121,7 @@ class TopicSubscription:
     def outdate(self) -> None:
         """Lets nobody read the view until its next snapshot."""
         self.loaded, self.kept_at, self.answered_at = False, None, 0
+        self.confirmed_in = self.changed_index = 0
 
 
 class Pins:

@@ -1,7 +1,7 @@
 """The states of topics on a Watch stream: subscribed, live, resumed on the next stream, released.
 
 Each event of the stream is a method call, which updates the views (``rostra.views.view``); ``take`` returns the requests to send.
-Topics are subscribed on demand. The first reads of a service or node are *questions*: the server answers each once, and keeps nothing.
+Topics are subscribed on demand. The first reads of a service or node are *questions*: the server answers each once, and sends no changes.
 
 A server that lags behind this process gets questions too, because it may be the only one left. Its answer counts as a kept view, unless the
 one that is here is newer. But it may lack a new name or token: after an empty answer or a refusal, the question waits for it to catch up.
@@ -17,13 +17,14 @@ from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import History, Place, Relation
 from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, for_older_server, weight
-from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
+from rostra.common.role_clients.messages import ALL_MARKS, Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, PermissionDenied, Resync
 from rostra.views.answer import Answer, answer_size
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.reader import NearTopics
-from rostra.views.subscriptions.kept import MAX_AGE_S, MAX_MISSING, Kept
+from rostra.views.subscriptions.confirmations import Confirmations
+from rostra.views.subscriptions.kept import MAX_MISSING, Kept
 from rostra.views.subscriptions.outbox import Outbox
 from rostra.views.subscriptions.room import UNREAD_S, Room
 from rostra.views.subscriptions.subscription import EVERYTHING, TopicSubscription
@@ -53,6 +54,7 @@ class Subscriptions:
         self._idle_s = idle_s
         self._topics: dict[Topic, TopicSubscription] = {}
         self._kept = Kept(kept_bytes)
+        self.confirmations = Confirmations()
         self._room = Room(self._topics, self._release, self._refuse, max_topics=max_topics, view_bytes=view_bytes)
         self.clock: Callable[[], float] = lambda: 0.0
         self._missing_subscribed = 0
@@ -132,9 +134,9 @@ class Subscriptions:
         return self._opened_at is not None and barrier.sent_at > self._opened_at
 
     def kept(self, topic: Topic) -> TopicSubscription | None:
-        """Returns the topic if it has a kept view that is not too old to serve."""
+        """Returns the topic if it has a kept view that may serve."""
         found = self._topics.get(topic) or self._kept.get(topic)
-        return None if found is None or found.kept_at is None or self.clock() - found.kept_at > MAX_AGE_S else found
+        return None if found is None or self.confirmations.valid_at(found) is None else found
 
     def read_near(self, topic: Topic, near: NearTopics, now: float) -> View | None:
         """Returns a service or node that is not subscribed, as the catalog of this process has it now; None if the stream has to bring it.
@@ -143,6 +145,7 @@ class Subscriptions:
         version, found = (self._opened_at, near.version(topic)), self._kept.get(topic)
         if found is not None and found.version == version:
             found.kept_at = now
+            self.confirmations.confirm(found)
             if type(found.view) is Answer and found.view.renders > 1:
                 self._kept.take(topic)
                 found.make_view()
@@ -160,6 +163,7 @@ class Subscriptions:
             self._kept.take(topic)
             self._update_near(found, content)
         found.version, found.visible_set, found.kept_at, found.view.hides = version, content.visible_set, now, content.hides
+        self.confirmations.confirm(found)  # the hub compares it with the catalog before it serves
         self._kept.share(found)
         self._kept.put(found)
         return found.view
@@ -194,7 +198,7 @@ class Subscriptions:
     def live_count(self) -> int:
         return sum(subscription.live_at is not None for subscription in self._topics.values())
 
-    def open(self, cluster_id: str, relation: Relation = Relation.SAME) -> None:
+    def open(self, cluster_id: str, relation: Relation = Relation.SAME, *, tells_changes: bool = False) -> None:
         """Starts a stream: subscribes to every topic, the lists first. A topic is resumed if its view is of the server's log. ``relation``
         is what the server says about ``history.place``. Raises ``Resync`` if the server would take a view back in time."""
         if cluster_id != self.cluster_id or relation is Relation.OTHER:
@@ -206,6 +210,7 @@ class Subscriptions:
         elif relation is Relation.AHEAD:
             self._forget_kept(self.history.name)
         self.history.opened()
+        self.confirmations.begin_round((*self._kept, *self._topics.values()), is_told=tells_changes)
         self._opened_at, self.cluster_id = next(self._positions), cluster_id
         lists = [each for each in map(self._topics.get, (NODES, SERVICES)) if each is not None]
         for subscription in (*lists, *self._topics.values()):
@@ -244,6 +249,7 @@ class Subscriptions:
         self._opened_at = None
         self._numbers.clear()
         self._outbox.clear()
+        self.confirmations.close()
         self._lists.clear()
         for subscription in self._topics.values():
             subscription.forget_stream()
@@ -274,6 +280,7 @@ class Subscriptions:
             return None
         self._outbox.answered(subscription)
         if subscription.live_at is not None:
+            subscription.changed_index = part.index
             if self._is_unread(subscription):
                 self._release(subscription)
                 return None
@@ -393,6 +400,13 @@ class Subscriptions:
         subscription.drop()
         return subscription
 
+    def notice(self, notice: KeptNotice) -> None:
+        """Takes what the server says about kept answers."""
+        if notice.mark == ALL_MARKS:
+            self.confirmations.begin_round((*self._kept, *self._topics.values()), is_told=True)
+        else:
+            self.confirmations.told(notice)
+
     def sweep(self, now: float) -> None:
         """Releases the topics that are idle."""
         self._missing_subscribed = 0
@@ -457,6 +471,7 @@ class Subscriptions:
             may_share,
             limit,
             subscription.consistency,
+            self.confirmations.mark_of(subscription) if once else 0,
         )
 
     def _drop(self, subscription: TopicSubscription) -> None:
@@ -480,6 +495,7 @@ class Subscriptions:
     def _live(self, subscription: TopicSubscription) -> TopicSubscription:
         subscription.live_at, subscription.is_question, subscription.refused = next(self._positions), False, ()
         subscription.is_early = False
+        self.confirmations.confirm(subscription)
         if subscription.reloads_at is not None:  # it has resumed with another token; stale reads may have waited for that
             subscription.reloads_at = None
             subscription.view.announce()
@@ -500,6 +516,7 @@ class Subscriptions:
         elif index == subscription.view.index:
             subscription.kept_at = subscription.last_used
         subscription.forget_stream()
+        self.confirmations.confirm(subscription)
         self._kept.share(subscription)
         self._kept.put(subscription)
         return subscription
@@ -530,9 +547,13 @@ class Subscriptions:
     def _release(self, subscription: TopicSubscription) -> None:
         del self._topics[subscription.topic]
         self.changes += 1
+        if subscription.live_at is not None:
+            self.confirmations.confirm(subscription)
         self._unsubscribe(subscription)
         if subscription.loaded:
             subscription.loaded, subscription.kept_at, subscription.questions = False, subscription.last_used, 0
+            if subscription.topic.kind in NAMED:
+                self.confirmations.released(subscription)
         if subscription.kept_at is not None and subscription.topic.kind in NAMED:
             self._kept.put(subscription)
 

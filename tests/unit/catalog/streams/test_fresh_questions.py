@@ -28,11 +28,12 @@ def nodes(reading):
     return [instance.node.name for instance in reading.views[0].values()]
 
 
-def record_requests(monkeypatch):
+def record_requests(agent, monkeypatch):
     sent, write = [], WatchStream.write
 
     def record(stream, message):
-        sent.extend(each.WhichOneof("content") for each in message.batch.requests or [message])
+        if stream is agent.hub._watch_driver._stream:
+            sent.extend(each.WhichOneof("content") for each in message.batch.requests or [message])
         return write(stream, message)
 
     monkeypatch.setattr(WatchStream, "write", record)
@@ -61,7 +62,7 @@ async def test_only_an_older_server_needs_a_barrier(monkeypatch, consistency, by
     async with catalogs() as both, agent_at(both, "client") as agent:
         agent.hub._subscriptions.fresh_answers &= not is_older
         monkeypatch.setattr(WatchStream, "reach", lambda *_: 0)
-        sent = record_requests(monkeypatch)
+        sent = record_requests(agent, monkeypatch)
         reading = await (ask(agent, consistency) if by == "ask" else agent.reader.read((WEB,), consistency))
         assert (nodes(reading), reading.consistency, sent) == (["a"], consistency, wanted)
 
