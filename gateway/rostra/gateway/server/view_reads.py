@@ -35,6 +35,8 @@ class ViewRead(Struct, eq=False):
 
     def start(self) -> None:
         read, door = self._read, self._reply.door
+        if read.is_cached:
+            door.reads.reader.subscribe(read.topics)
         if read.options.max_stale_s:
             read = self._read = read.at(door.reads.reader.contact)
         if read.near or (not read.results.index and read in door.reads.first_reads):
