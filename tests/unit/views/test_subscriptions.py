@@ -11,7 +11,7 @@ from rostra.common.model.catalog import ServiceSummary
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import Place, Relation
 from rostra.common.model.topics import NODES, SERVICES, Entry, Topic, TopicKind, key_topic
-from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
+from rostra.common.role_clients.messages import Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import NoLeader, NotReady, Resync
 from rostra.views.barriers import Barrier
 from rostra.views.subscriptions.confirmations import RECENT_S
@@ -408,3 +408,12 @@ def test_a_snapshot_like_a_view_that_is_gone_or_ahead_is_asked_for_again(example
     *_, request = iter(subscriptions.take, None)
     assert isinstance(request, Subscribe)
     assert (request.topic, request.may_share, other.loaded) == (other.topic, False, False)
+
+
+def test_a_server_that_lags_does_not_bring_back_an_answer_that_is_known_to_have_changed(subscriptions: Subscriptions) -> None:
+    subscriptions.open(CLUSTER, tells_changes=True)
+    answer(subscriptions, WEB, "a")
+    subscriptions.notice(KeptNotice(subscriptions.kept(WEB).mark, changed_index=20))
+    web = ask_a_server_that_lags(subscriptions)
+    subscriptions.resumed(Resumed(web.number, 10, once=True))
+    assert subscriptions.kept(WEB) is None

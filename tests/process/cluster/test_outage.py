@@ -1,0 +1,43 @@
+"""When its only server is gone, a client agent shows the state at the beginning of the outage, or an error."""
+
+from __future__ import annotations
+
+import pytest
+
+from ..deploy import previous
+from .fleet import AGENTS, Fleet
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
+
+BLOCK = 134
+
+
+@pytest.mark.parametrize("is_released", [False, True], ids=["this server", "released server"])
+def test_an_outage_brings_back_no_former_primary(tmp_path, is_released):
+    fleet = Fleet(tmp_path, AGENTS, block=BLOCK, servers=1)
+    server, client = fleet.servers[0], fleet.add_client("c1")
+    if is_released:
+        try:
+            server.program = previous.prepared_version(previous.last_version())
+        except previous.NoHistory as reason:
+            pytest.skip(str(reason))
+
+    def nodes(query):
+        return [each["Node"]["Node"] for each in client.api.get(f"/v1/health/service/{query}").json()]
+
+    with fleet.running():
+        for name in ("db", "cached", "web"):
+            server.api.register("a", "10.0.0.1", Service={"Service": name, "Tags": ["primary"]})
+        assert nodes("db") == nodes("cached?cached") == ["a"]
+        for name in ("db", "cached"):
+            assert server.api.put("/v1/catalog/deregister", {"Node": "a", "ServiceID": name}).is_success
+            server.api.register("b", "10.0.0.2", Service={"Service": name, "Tags": ["primary"]})
+        assert nodes("web") == ["a"]
+        assert nodes("cached") == ["b"]  # its barrier follows all changes
+        server.running["agent"].kill()
+        assert nodes("cached?cached") == ["b"]
+        assert nodes("web?stale") == ["a"]
+        assert client.dns.addresses("web.service.consul") == ["10.0.0.1"]
+        if not is_released:  # that one tells no changes, and its last answers count
+            assert client.dns.code("primary.db.service.consul") == "SERVFAIL"
+            assert client.api.get("/v1/health/service/db?stale").is_server_error
