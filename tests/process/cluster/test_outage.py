@@ -9,7 +9,7 @@ from .fleet import AGENTS, Fleet
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
-BLOCK = 134
+BLOCK = 133
 
 
 @pytest.mark.parametrize("is_released", [False, True], ids=["this server", "released server"])

@@ -9,6 +9,7 @@
 ``replaced_log``    before each new attachment: whether consensus still has the log that the state was made of
 ``handover``        reports the applied index to consensus, and sends it snapshots
 ``publications``    publishes the changes of watched topics, and wakes blocking queries; with ``watched_keys`` and ``view_sizes``
+``kept_answers``    tells watchers once that an answer that they keep has changed
 ``publisher``       one topic for all its watchers, as snapshots and deltas
 ``topic_parts``     the publishers of one topic: tokens that see the same share one
 ``read_rounds``     waits until the state is as fresh as a read demands
