@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-_ENCODER: Final = msgspec.json.Encoder(order="deterministic")
+_ENCODER: Final = msgspec.json.Encoder(order="deterministic", enc_hook=dict)  # the hook gets read-only mappings
 
 
 def encode_json(value: object) -> bytes:

@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from rostra.common.model.catalog import Check, Node, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.topics import Entry
-from rostra.gateway.api.discovery.records import InstanceRecord, catalog_service_record, check_record, node_record, service_record
+from rostra.gateway.api.discovery.records import catalog_service_record, check_record, instance_record, node_record, service_record
 from rostra.gateway.http.encoding import encode_json
 
 
@@ -29,12 +29,7 @@ class Fragments(Struct, frozen=True):
     def instance(self, entry: Entry) -> bytes:
         """An instance of ``service:NAME`` with its checks, as health shows it."""
         assert isinstance(entry.value, ServiceInstance)
-        record = InstanceRecord(
-            node_record(entry.value.node, self.datacenter),
-            service_record(entry.value.service),
-            [check_record(check) for check in entry.value.checks],
-        )
-        return encode_json(record)
+        return encode_json(instance_record(entry.value, self.datacenter))
 
 
 def summary(entry: Entry) -> bytes:

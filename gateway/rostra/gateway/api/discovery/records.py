@@ -2,17 +2,20 @@
 
 https://developer.hashicorp.com/consul/api-docs/catalog and …/health show each object. Whether a missing value is null, empty or left out
 follows the answers of a real Consul 1.8.7.
+
+A list converts 100,000 records. So their builders pass arguments by position, call nothing for a field that is not set, and share the maps
+of the domain values, which must not be changed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, cast
 
 from msgspec import UNSET, Raw, Struct, UnsetType, field, json
 
 from rostra.common.durations import format_go_duration
-from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, Locality, Node, Service, ServiceAddress
+from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, Locality, Node, Service, ServiceAddress, ServiceInstance
 from rostra.common.model.proxies import proxy_fields
 from rostra.gateway.api.discovery.check_fields import copier, with_all_kinds
 
@@ -27,7 +30,7 @@ class LocalityRecord(Struct, rename="pascal"):
     zone: str
 
 
-class NodeRecord(Struct, rename="pascal"):
+class NodeRecord(Struct, rename="pascal", gc=False):
     """An item of ``/v1/catalog/nodes``. Maps without entries are null."""
 
     id: str = field(name="ID")
@@ -48,7 +51,7 @@ class AddressRecord(Struct, rename="pascal"):
     port: int
 
 
-class WeightsRecord(Struct, rename="pascal"):
+class WeightsRecord(Struct, rename="pascal", frozen=True, gc=False):
     """DNS weights of an instance while it is passing and while it is warning."""
 
     passing: int
@@ -63,7 +66,7 @@ class PortRecord(Struct, rename="pascal"):
     default: bool
 
 
-class CatalogServiceRecord(Struct, rename="pascal"):
+class CatalogServiceRecord(Struct, rename="pascal", gc=False):
     """An item of ``/v1/catalog/service/NAME``."""
 
     id: str = field(name="ID")
@@ -91,7 +94,7 @@ class CatalogServiceRecord(Struct, rename="pascal"):
     modify_index: int
 
 
-class ServiceRecord(Struct, rename="pascal"):
+class ServiceRecord(Struct, rename="pascal", gc=False):
     """The ``Service`` of a health answer, and an item of ``/v1/catalog/node/NAME``."""
 
     kind: str | UnsetType
@@ -170,7 +173,7 @@ class DefinitionRecord(Struct, rename="pascal", omit_defaults=True):
     failures_before_warning: int = 0
 
 
-class CheckRecord(Struct, rename="pascal"):
+class CheckRecord(Struct, rename="pascal", gc=False):
     """An item of a health answer."""
 
     node: str
@@ -228,7 +231,7 @@ class AgentHealthCheckRecord(Struct, rename="pascal"):
     modify_index: int = 0
 
 
-class InstanceRecord(Struct, rename="pascal"):
+class InstanceRecord(Struct, rename="pascal", gc=False):
     """An item of ``/v1/health/service/NAME``."""
 
     node: NodeRecord
@@ -236,68 +239,76 @@ class InstanceRecord(Struct, rename="pascal"):
     checks: list[CheckRecord]
 
 
+_EMPTY_DEFINITION: Final = cast("DefinitionRecord", Raw(b"{}"))
+"""Encoded already, because the encoder would compare each field with its default."""
+
+
 def node_record(node: Node, datacenter: str) -> NodeRecord:
     return NodeRecord(
-        id=node.id,
-        node=node.name,
-        address=node.address,
-        datacenter=datacenter,
-        tagged_addresses=_or_null(node.tagged_addresses),
-        meta=_or_null(node.meta),
-        locality=_locality(node.locality),
-        create_index=node.create_index,
-        modify_index=node.modify_index,
+        node.id,
+        node.name,
+        node.address,
+        datacenter,
+        node.tagged_addresses or None,
+        node.meta or None,
+        _locality(node.locality) if node.locality else UNSET,
+        node.create_index,
+        node.modify_index,
     )
 
 
 def catalog_service_record(node: Node, service: Service, datacenter: str) -> CatalogServiceRecord:
     return CatalogServiceRecord(
-        id=node.id,
-        node=node.name,
-        address=node.address,
-        datacenter=datacenter,
-        tagged_addresses=_or_null(node.tagged_addresses),
-        node_meta=_or_null(node.meta),
-        service_kind=service.kind,
-        service_id=service.id,
-        service_name=service.name,
-        service_tags=service.tags,
-        service_address=service.address,
-        service_tagged_addresses=_addresses(service.tagged_addresses),
-        service_weights=_weights(service),
-        service_meta=dict(service.meta),
-        service_port=service.port,
-        service_socket_path=service.socket_path or UNSET,
-        service_enable_tag_override=service.enable_tag_override,
-        service_ports=_ports(service),
-        service_proxy=_proxy(service),
-        service_connect=_connect(service),
-        service_locality=_locality(service.locality),
-        create_index=service.create_index,
-        modify_index=service.modify_index,
+        node.id,
+        node.name,
+        node.address,
+        datacenter,
+        node.tagged_addresses or None,
+        node.meta or None,
+        service.kind,
+        service.id,
+        service.name,
+        service.tags,
+        service.address,
+        _addresses(service.tagged_addresses) if service.tagged_addresses else UNSET,
+        WeightsRecord(service.weights.passing, service.weights.warning),
+        service.meta,
+        service.port,
+        _ports(service) if service.ports else UNSET,
+        service.socket_path or UNSET,
+        service.enable_tag_override,
+        _proxy(service) if service.proxy else _NO_PROXY,
+        _connect(service) if service.connect_native else {},
+        _locality(service.locality) if service.locality else UNSET,
+        service.create_index,
+        service.modify_index,
     )
 
 
 def service_record(service: Service) -> ServiceRecord:
     return ServiceRecord(
-        kind=service.kind or UNSET,
-        id=service.id,
-        service=service.name,
-        tags=service.tags,
-        address=service.address,
-        tagged_addresses=_addresses(service.tagged_addresses),
-        meta=_or_null(service.meta),
-        port=service.port,
-        socket_path=service.socket_path or UNSET,
-        weights=_weights(service),
-        enable_tag_override=service.enable_tag_override,
-        ports=_ports(service),
-        proxy=_proxy(service),
-        connect=_connect(service),
-        locality=_locality(service.locality),
-        create_index=service.create_index,
-        modify_index=service.modify_index,
+        service.kind or UNSET,
+        service.id,
+        service.name,
+        service.tags,
+        service.address,
+        _addresses(service.tagged_addresses) if service.tagged_addresses else UNSET,
+        service.meta or None,
+        service.port,
+        _ports(service) if service.ports else UNSET,
+        service.socket_path or UNSET,
+        WeightsRecord(service.weights.passing, service.weights.warning),
+        service.enable_tag_override,
+        _proxy(service) if service.proxy else _NO_PROXY,
+        _connect(service) if service.connect_native else {},
+        _locality(service.locality) if service.locality else UNSET,
+        service.create_index,
+        service.modify_index,
     )
+
+
+def instance_record(instance: ServiceInstance, datacenter: str) -> InstanceRecord:
+    return InstanceRecord(node_record(instance.node, datacenter), service_record(instance.service), [*map(check_record, instance.checks)])
 
 
 def agent_service_record(service: Service, datacenter: str) -> AgentServiceRecord:
@@ -323,19 +334,19 @@ def agent_service_record(service: Service, datacenter: str) -> AgentServiceRecor
 
 def check_record(check: Check) -> CheckRecord:
     return CheckRecord(
-        node=check.node,
-        check_id=check.check_id,
-        name=check.name,
-        status=check.status.value,
-        notes=check.notes,
-        output=check.output,
-        service_id=check.service_id,
-        service_name=check.service_name,
-        service_tags=check.service_tags,
-        type=check.type,
-        definition=definition_record(check.definition),
-        create_index=check.create_index,
-        modify_index=check.modify_index,
+        check.node,
+        check.check_id,
+        check.name,
+        check.status._value_,  # ``value`` is a property, which costs as much as the rest
+        check.notes,
+        check.output,
+        check.service_id,
+        check.service_name,
+        check.service_tags,
+        check.type,
+        _EMPTY_DEFINITION if check.definition is NO_DEFINITION else definition_record(check.definition),
+        check.create_index,
+        check.modify_index,
     )
 
 
@@ -391,10 +402,6 @@ def definition_record(definition: CheckDefinition) -> DefinitionRecord:
     for name, value in _same_fields(definition):
         setattr(record, name, value)
     return record
-
-
-def _or_null(pairs: Mapping[str, str]) -> dict[str, str] | None:
-    return dict(pairs) if pairs else None
 
 
 def _addresses(addresses: Mapping[str, ServiceAddress]) -> dict[str, AddressRecord] | UnsetType:
