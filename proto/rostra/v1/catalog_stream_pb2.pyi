@@ -1642,6 +1642,7 @@ class ListTopicRequest(_message.Message):
     PASSING_ONLY_FIELD_NUMBER: _builtins.int
     WAN_ADDRESSES_FIELD_NUMBER: _builtins.int
     ONLY_IF_LARGE_FIELD_NUMBER: _builtins.int
+    PACKED_LAYOUT_FIELD_NUMBER: _builtins.int
     fields: Global___FilterFields.ValueType
     """What the filter is about."""
     passing_only: _builtins.bool
@@ -1650,6 +1651,8 @@ class ListTopicRequest(_message.Message):
     """Nodes and services have their address with the tag "wan", also for the filter."""
     only_if_large: _builtins.bool
     """For a topic with few entries, the only answer has is_small."""
+    packed_layout: _builtins.int
+    """Names the layout in which the client reads packed_records. 0: it reads only `entries`."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -1682,10 +1685,11 @@ class ListTopicRequest(_message.Message):
         passing_only: _builtins.bool = ...,
         wan_addresses: _builtins.bool = ...,
         only_if_large: _builtins.bool = ...,
+        packed_layout: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options", "topic", b"topic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "header", b"header", "node_meta", b"node_meta", "only_if_large", b"only_if_large", "options", b"options", "passing_only", b"passing_only", "tags", b"tags", "topic", b"topic", "wan_addresses", b"wan_addresses"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "header", b"header", "node_meta", b"node_meta", "only_if_large", b"only_if_large", "options", b"options", "packed_layout", b"packed_layout", "passing_only", b"passing_only", "tags", b"tags", "topic", b"topic", "wan_addresses", b"wan_addresses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1728,12 +1732,15 @@ class ListTopicResponse(_message.Message):
     HIDES_FIELD_NUMBER: _builtins.int
     IS_EMPTY_FIELD_NUMBER: _builtins.int
     IS_SMALL_FIELD_NUMBER: _builtins.int
+    PACKED_RECORDS_FIELD_NUMBER: _builtins.int
     hides: _builtins.bool
     """Whether these topics have entries that the token may not see, whatever the conditions."""
     is_empty: _builtins.bool
     """Whether the topic has no entries at all."""
     is_small: _builtins.bool
     """Answers only_if_large: nothing was read."""
+    packed_records: _builtins.bytes
+    """The records in rostra's own encoding, in place of `entries`. Only for a client whose packed_layout is that of the server."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
         """In order of key."""
@@ -1750,10 +1757,11 @@ class ListTopicResponse(_message.Message):
         hides: _builtins.bool = ...,
         is_empty: _builtins.bool = ...,
         is_small: _builtins.bool = ...,
+        packed_records: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "hides", b"hides", "is_empty", b"is_empty", "is_small", b"is_small", "meta", b"meta"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "hides", b"hides", "is_empty", b"is_empty", "is_small", b"is_small", "meta", b"meta", "packed_records", b"packed_records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -677,6 +677,7 @@ class ListKeyValuesRequest(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
     TAKES_NAMES_FIELD_NUMBER: _builtins.int
+    PACKED_LAYOUT_FIELD_NUMBER: _builtins.int
     consistency: _common_pb2.Consistency.ValueType
     """How fresh the answer must be."""
     prefix: _builtins.bytes
@@ -691,6 +692,8 @@ class ListKeyValuesRequest(_message.Message):
     """Largest number of results; 0: no limit."""
     takes_names: _builtins.bool
     """With names_only: the server may send names in place of records."""
+    packed_layout: _builtins.int
+    """Names the layout in which the client reads packed_records. 0: it does not read them."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -706,10 +709,11 @@ class ListKeyValuesRequest(_message.Message):
         after: _builtins.bytes = ...,
         limit: _builtins.int = ...,
         takes_names: _builtins.bool = ...,
+        packed_layout: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "consistency", b"consistency", "header", b"header", "limit", b"limit", "names_only", b"names_only", "prefix", b"prefix", "separator", b"separator", "takes_names", b"takes_names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "consistency", b"consistency", "header", b"header", "limit", b"limit", "names_only", b"names_only", "packed_layout", b"packed_layout", "prefix", b"prefix", "separator", b"separator", "takes_names", b"takes_names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -724,6 +728,9 @@ class ListKeyValuesResponse(_message.Message):
     RECORDS_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     NAMES_FIELD_NUMBER: _builtins.int
+    PACKED_RECORDS_FIELD_NUMBER: _builtins.int
+    packed_records: _builtins.bytes
+    """The records in rostra's own encoding, in place of `records`. Only for a client whose packed_layout is that of the server."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyValue]:
         """In order of key."""
@@ -742,10 +749,11 @@ class ListKeyValuesResponse(_message.Message):
         records: _abc.Iterable[Global___KeyValue] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
         names: _abc.Iterable[_builtins.bytes] | None = ...,
+        packed_records: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "names", b"names", "records", b"records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "names", b"names", "packed_records", b"packed_records", "records", b"records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
