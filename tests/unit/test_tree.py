@@ -29,7 +29,7 @@ CORES = {
     "acl/logins/web_tokens backup/backup cluster/reconcile cluster/server_health console/change_lists console/finder console/history "
     "console/impact console/locks console/overview console/rows console/window driver/watched_keys driver/publisher streams/watch_stream "
     "serving/key_reads serving/transaction_reads queries/results serving/access_reads "
-    "serving/command_rights sessions/timers backup/retention",
+    "selection/pages selection/selector selection/sieve serving/command_rights sessions/timers backup/retention",
     "dns": "core/[!s]* core/service_answers",  # the settings name the type of a TLS context
     "local": "core event_buffer external/core external/rules external/share guard refusals spellings tags/overrides",
     "xds": "endpoints names resources session",

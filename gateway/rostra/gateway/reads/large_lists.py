@@ -1,6 +1,6 @@
-"""Lists that a catalog filters and sends in parts, without a view (docs/design/gateway.md#large-lists).
+"""Lists that a catalog selects and hands over in pages, without a view (docs/design/gateway.md#large-lists).
 
-Each part is rendered and sent before the next is taken. A short result is a usual answer with its length.
+Each page is rendered and sent before the next is taken. A short result is a usual answer with its length.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from itertools import islice
 from typing import Final
 
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.topics import Topic, TopicKind
-from rostra.common.role_clients.topic_lists import ListedTopic
+from rostra.common.model.selections import ListedTopic
+from rostra.common.model.topics import Topic
 from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import NotReady, RostraError
 from rostra.gateway.http.answer import JSON, VARY, Answer, Header, StreamedAnswer, json_answer
@@ -31,24 +31,23 @@ PART_ROWS: Final = 128
 INDENT_BYTES: Final = 4 * 1024 * 1024
 """Longest list of a view that is indented in one step, which takes 40 ms. A longer one is sent in parts too."""
 MAX_TOPICS: Final = 4096
-_LISTS: Final = (TopicKind.NODES, TopicKind.CHECKS)
 
 Parts = AsyncGenerator[list[Row], None]
 Distance = Callable[[str], float] | None
 
 
 class FirstReads:
-    """Knows which lists of nodes and checks were read before. Only those are worth a large view."""
+    """Knows which topics were read before. Only those are worth a large view."""
 
-    def __init__(self) -> None:
+    def __init__(self, may_be_large: Callable[[Topic], bool]) -> None:
+        self._may_be_large = may_be_large
         self._read: OrderedDict[Topic, None] = OrderedDict()
 
     def __contains__(self, read: Read) -> bool:
-        """A blocking query wants a view. So does a stale read, to be served in an outage."""
-        topic = read.topics[0]
-        if topic.kind not in _LISTS or topic in self._read:
+        """Whether to read without a view. A blocking query wants one. So does a stale read, to be served in an outage."""
+        if read.results.index or read.options.index or read.consistency is Consistency.STALE or read.lookup.listing is None:
             return False
-        return not (read.results.index or read.options.index or read.consistency is Consistency.STALE)
+        return read.topics[0] not in self._read and self._may_be_large(read.topics[0])
 
     def remove(self, read: Read) -> None:
         self.note(read.topics[0])
@@ -91,10 +90,14 @@ async def list_answer(read: Read, listing: Listing, parts: Parts, headers: Seque
     return StreamedAnswer((JSON, VARY, *headers), chunks(), has_end=True)
 
 
-async def listed_parts(listing: Listing, found: ListedTopic) -> Parts:
-    async with aclosing(found):
-        while entries := await found.next_part():
-            yield [row for entry in entries for row in listing.rows(entry)]
+async def listed_parts(listing: Listing, found: ListedTopic, *, by_node: bool) -> Parts:
+    """Renders each page as one row, or with ``by_node`` each record."""
+    async with aclosing(found.pages):
+        async for page in found.pages:
+            if by_node:
+                yield [Row(each, listing.node_of(each), inner) for each in page if (inner := listing.render([each])[1:-1])]
+            elif page:
+                yield [Row(page[0], "", listing.render(page)[1:-1])]
 
 
 async def view_parts(read: Read, views: Views) -> Parts:

@@ -6,12 +6,12 @@ Lookups are compared by topics and key. Two requests for which both are equal ge
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from msgspec import Struct
 
-from rostra.common.model.topics import Entry, Topic, Value
-from rostra.common.role_clients.topic_lists import Selection
+from rostra.common.model.selections import Page, Selection
+from rostra.common.model.topics import Topic, Value
 from rostra.gateway.http.answer import Answer, Header
 from rostra.views.view import View
 
@@ -30,10 +30,13 @@ class Row(NamedTuple):
 
 
 class Listing(Struct, frozen=True):
-    """How a list is read without views. ``rows`` renders an entry that the catalog has selected, and ``brackets`` enclose all rows."""
+    """How a list is read without views."""
 
     selection: Selection
-    rows: Callable[[Entry], Iterable[Row]]
+    render: Callable[[Page], bytes]
+    """Returns the JSON of a page that the catalog has selected, with ``brackets`` around it."""
+    node_of: Callable[[Any], str]
+    """Returns the name of the node of a record."""
     brackets: bytes = b"[]"
 
 

@@ -132,7 +132,7 @@ class Reads:
     def __init__(self, reader: BarrierReader, lists: TopicListClient, coordinates: Coordinates, settings: GatewaySettings) -> None:
         self.reader = reader
         self.query_slots = QuerySlots(settings.limits.blocked_queries)
-        self.first_reads = FirstReads()
+        self.first_reads = FirstReads(lists.may_be_large)
         self._lists = lists
         self._coordinates = coordinates
         self._settings = settings
@@ -167,7 +167,7 @@ class Reads:
         """Returns the answer once it is due, or at once if it may not block. An error becomes an answer with the same headers."""
         read = read.at(self.reader.contact)
         try:
-            if read in self.first_reads and (answer := await self._first_answer(read)):
+            if answer := await self.first_answer(read):
                 return answer
             reading = await self.reader.read(read.topics, read.consistency)
             if (fresher := read.at(reading.contact)) is not read:  # a kept answer may be older than the last contact
@@ -181,8 +181,10 @@ class Reads:
             is_large = is_for_size(error, read.consistency, self.reader.contact)
             return (is_large and await self.without_views(read, may_block=may_block)) or self.failed_answer(error)
 
-    async def _first_answer(self, read: Read) -> Answer | StreamedAnswer | None:
-        """The answer to the first read of a large list. None if views must answer."""
+    async def first_answer(self, read: Read) -> Answer | StreamedAnswer | None:
+        """The answer if this is the first read of a large list. None if views must answer."""
+        if read not in self.first_reads:
+            return None
         self.first_reads.remove(read)
         if self.reader.contact.is_sound:
             with suppress(Unsupported, Busy, NoPath):
@@ -214,7 +216,7 @@ class Reads:
         if read.token_need and (found.hides or (read.token_need is TokenNeed.IF_EMPTY_OR_HIDDEN and found.is_empty)):
             headers = (NEEDS_TOKEN, *headers)
         distance = await self._distance(read.near) if read.near else None
-        return await list_answer(read, listing, listed_parts(listing, found), headers, distance)
+        return await list_answer(read, listing, listed_parts(listing, found, by_node=distance is not None), headers, distance)
 
     def failed_answer(self, error: RostraError) -> Answer:
         """The answer to a read that failed. Index 1 makes the client start over."""

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from functools import partial
 from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from rostra.catalog.discovery.reads import has_meta
+from rostra.catalog.selection.sieve import Sieve
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.topic_walks import capture_instances
-from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.filters import Predicate
-from rostra.common.model.catalog import HealthStatus, ServiceInstance
+from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.conditions import Conditions
 from rostra.common.model.proto import instance_to_proto
 from rostra.common.rpc.pages import Page
 from rostra.common.rpc.time_slices import begin_request, in_slices
@@ -25,20 +25,9 @@ ASK_FOR_PARTS: Final = 'set "in_parts", and join the messages until "more" is un
 InstancesRequest: TypeAlias = catalog_pb2.ListServiceInstancesRequest | catalog_pb2.WatchServiceInstancesRequest
 
 
-def selection(request: InstancesRequest, caller: Caller, wanted: Predicate | None) -> Callable[[ServiceInstance], bool]:
-    """Whether the answer has an instance. The rights come before ``wanted``, or a filter expression could tell what hidden records have."""
-    tags, node_meta, passing_only = {fold(tag) for tag in request.tags}, dict(request.node_meta), request.passing_only
-
-    def selects(instance: ServiceInstance) -> bool:
-        return (
-            sees_service(caller, instance.node.name, instance.service.name)
-            and (not tags or tags <= {fold(tag) for tag in instance.service.tags})
-            and has_meta(instance.node, node_meta)
-            and (not passing_only or instance.status is HealthStatus.PASSING)
-            and (wanted is None or wanted(instance))
-        )
-
-    return selects
+def sieve_of(request: InstancesRequest, caller: Caller, wanted: Predicate | None) -> Sieve:
+    """The rules by which the request selects instances."""
+    return Sieve(caller, Conditions.of(request.tags, request.node_meta.items(), passing_only=request.passing_only), wanted)
 
 
 def instance_message(instance: ServiceInstance, *, without_outputs: bool) -> catalog_pb2.ServiceInstance:
@@ -57,12 +46,12 @@ class InstanceWatch:
 
     async def update(self, store: Store, caller: Caller) -> bool:
         """Takes the list of this moment. Returns whether it must be sent."""
-        entries = capture_instances(store, fold(self._request.service))
-        selects, before = selection(self._request, caller, self._wanted), self._instances
+        _, instances = capture_instances(store, fold(self._request.service))
+        sieve, before = sieve_of(self._request, caller, self._wanted), self._instances
         found: list[ServiceInstance] = []
         is_same = True
-        async for _, instance in in_slices(entries, await begin_request()):
-            if selects(instance):
+        async for instance in in_slices(instances, await begin_request()):
+            if sieve.instances([instance]):
                 is_same = is_same and before is not None and len(found) < len(before) and self._looks_same(before[len(found)], instance)
                 found.append(instance)
         self._instances = found

@@ -1,5 +1,5 @@
-"""The answers of the lists of CatalogService, whole or in pages. The rights always come before ``wanted``, the filter expression, or that
-could tell what hidden records have."""
+"""The answers of the lists of CatalogService, whole or in pages. A ``Sieve`` selects the records. Where none fits, the rights also come
+before ``wanted``, the filter expression, or that could tell what hidden records have."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.catalog.discovery.instances import instance_message, selection
+from rostra.catalog.discovery.instances import instance_message, sieve_of
 from rostra.catalog.discovery.inventory import Inventory
-from rostra.catalog.discovery.reads import Entries, find_node, has_meta
+from rostra.catalog.discovery.reads import Entries, find_node
+from rostra.catalog.selection.sieve import Sieve
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
 from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, sees_service, visible_set
@@ -21,6 +22,7 @@ from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import Predicate
 from rostra.common.model.catalog import Check, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.conditions import NO_CONDITIONS, Conditions
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.proto import (
     check_to_proto,
@@ -54,11 +56,10 @@ class CatalogLists:
     ) -> catalog_pb2.ListNodesResponse:
         page = NamedPage(request, "nodes")
         found = Entries(self._store, page).of_table(lambda store: store.nodes)
-        node_meta = dict(request.node_meta)
+        sieve = Sieve(caller, Conditions.of(node_meta=request.node_meta.items()), wanted)
 
         def shown(node: Node) -> catalog_pb2.Node | None:
-            is_listed = sees_node(caller, node.name) and has_meta(node, node_meta) and (wanted is None or wanted(node))
-            return node_to_proto(node) if is_listed else None
+            return node_to_proto(node) if sieve.nodes([node]) else None
 
         answer = catalog_pb2.ListNodesResponse(meta=meta)
         await page.fill(answer.nodes, found, shown, await begin_request())
@@ -69,15 +70,12 @@ class CatalogLists:
         self, request: catalog_pb2.ListServicesRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
     ) -> catalog_pb2.ListServicesResponse:
         page = NamedPage(request, "services")
-        entries, node_meta = Entries(self._store, page), dict(request.node_meta)
-        if node_meta:
-            found = entries.summaries_on(lambda node: has_meta(node, node_meta) and sees_node(caller, node.name))
-        else:
-            found = entries.summaries()
+        entries, sieve = Entries(self._store, page), Sieve(caller, NO_CONDITIONS, wanted)
+        of_nodes = Sieve(caller, Conditions.of(node_meta=request.node_meta.items()), None)
+        found = entries.summaries_on(lambda node: bool(of_nodes.nodes([node]))) if request.node_meta else entries.summaries()
 
         def shown(summary: ServiceSummary) -> catalog_pb2.ServiceSummary | None:
-            is_listed = caller.allows(Resource.SERVICE, Level.READ, summary.name) and (wanted is None or wanted(summary))
-            return summary_to_proto(summary) if is_listed else None
+            return summary_to_proto(summary) if sieve.summaries([summary]) else None
 
         answer = catalog_pb2.ListServicesResponse(meta=meta)
         await page.fill(answer.services, found, shown, await begin_request())
@@ -89,10 +87,10 @@ class CatalogLists:
     ) -> catalog_pb2.ListServiceInstancesResponse:
         page = NamedPage(request, f"instances/{fold(request.service)}", parts=2)
         found = Entries(self._store, page).instances(fold(request.service))
-        selects = selection(request, caller, wanted)
+        sieve = sieve_of(request, caller, wanted)
 
         def shown(instance: ServiceInstance) -> catalog_pb2.ServiceInstance | None:
-            return instance_message(instance, without_outputs=request.without_check_outputs) if selects(instance) else None
+            return instance_message(instance, without_outputs=request.without_check_outputs) if sieve.instances([instance]) else None
 
         answer = catalog_pb2.ListServiceInstancesResponse(meta=meta)
         await page.fill(answer.instances, found, shown, await begin_request())
@@ -129,7 +127,7 @@ class CatalogLists:
     async def checks(
         self, request: catalog_pb2.ListChecksRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None
     ) -> catalog_pb2.ListChecksResponse:
-        node_meta = dict(request.node_meta)
+        sieve = Sieve(caller, Conditions.of(node_meta=request.node_meta.items()), wanted)
         found: Iterable[tuple[PageKey, Check | None]]
         match request.WhichOneof("scope"):
             case "node":
@@ -141,15 +139,10 @@ class CatalogLists:
             case _:
                 page = NamedPage(request, f"checks/state/{request.state}", parts=2)
                 found = Entries(self._store, page).checks_in(status_from_proto(request.state) if request.state else None)
-        node_of = self._nodes(page) if node_meta else None
+        node_of = self._nodes(page) if request.node_meta else self._store().node
 
         def shown(check: Check) -> catalog_pb2.Check | None:
-            is_listed = (
-                sees_check(caller, check)
-                and (node_of is None or has_meta(node_of(fold(check.node)), node_meta))
-                and (wanted is None or wanted(check))
-            )
-            return _check_message(check, without_output=request.without_check_outputs) if is_listed else None
+            return _check_message(check, without_output=request.without_check_outputs) if sieve.checks([check], node_of) else None
 
         answer = catalog_pb2.ListChecksResponse(meta=meta)
         await page.fill(answer.checks, found, shown, await begin_request())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice, takewhile
 from typing import Final, TypeVar
 
@@ -33,11 +33,6 @@ def last_change(state: CatalogState, topics: Iterable[Topic]) -> int:
 def find_node(store: Store, name_or_id: str) -> Node | None:
     """Finds a node by name (without case), else by ID."""
     return store.nodes.get(fold(name_or_id)) or store.node_with_id(name_or_id)
-
-
-def has_meta(node: Node | None, wanted: Mapping[str, str]) -> bool:
-    """Whether the node exists, and has all of these pairs in its metadata."""
-    return node is not None and all(node.meta.get(key) == value for key, value in wanted.items())
 
 
 class Entries:
@@ -96,7 +91,7 @@ class Entries:
 
     def instances(self, service: str) -> Iterator[tuple[Key, ServiceInstance]]:
         if self._is_whole:
-            return capture_instances(self._store(), service)
+            return zip(*capture_instances(self._store(), service), strict=True)
         return self.live_instances(service, (self._after[0], self._after[1]))
 
     def live_instances(self, service: str, after: Key = FIRST) -> Iterator[tuple[Key, ServiceInstance]]:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import aclosing
 from functools import partial
 from typing import Any, Final
 
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.kv.versions import fill_page, prefix_message
+from rostra.catalog.selection.large import LargeReads
 from rostra.catalog.selection.small import MAX_ANSWER_BYTES, SmallReads
 from rostra.catalog.serving.command_rights import find_refusals
 from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
-from rostra.catalog.serving.key_reads import get_key, is_read_only, list_keys, read_transaction, read_transaction_in_parts
+from rostra.catalog.serving.key_reads import get_key, is_read_only, read_transaction, read_transaction_in_parts
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
@@ -26,7 +28,8 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.key_answers import FoundKey, KeyPrefix
 from rostra.common.model.key_history import DEFAULT_KEEP, HistoryChange
 from rostra.common.model.key_rules import MAX_OPERATIONS
-from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name, rule_prefix
+from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name
+from rostra.common.model.packed_instances import LAYOUT, pack_page
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_keys import fill_key_value, key_value_to_proto, transaction_from_proto, transaction_result_to_proto
 from rostra.common.model.topics import key_topic, keys_topic
@@ -46,6 +49,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     def __init__(self, parts: CatalogParts) -> None:
         super().__init__(parts)
         self._small_reads = SmallReads(parts)
+        self._large_reads = LargeReads(parts)
 
     @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def GetKeys(self, request: keys_pb2.GetKeysRequest, context: Any) -> keys_pb2.GetKeysResponse:
@@ -96,31 +100,18 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def ListKeyValues(self, request: keys_pb2.ListKeyValuesRequest, context: Any) -> AsyncIterator[keys_pb2.ListKeyValuesResponse]:
         consistency = consistency_from_proto(request.consistency)
-        await self._reads.wait(consistency, timeout_s(request.header))
-        time_slice = await begin_request()
-        caller = await self._access.caller()
-        self._check_list(caller, request.prefix)
-        sees_all = caller.permissions[Resource.KEY].allows_all(rule_prefix(request.prefix), Level.READ)
-        found = list_keys(
-            self._state,
-            request.prefix,
-            names_only=request.names_only,
-            separator=request.separator,
-            after=request.after,
-            limit=request.limit,
-            sees=None if sees_all else partial(sees_key, caller),
-        )
-        meta: common_pb2.ReadMeta | None = self._reads.meta(found.index, consistency)
-        for number, part in enumerate(found.parts()):
-            if number and time_slice.is_over():
-                await time_slice.next()
-            if not part:
-                continue
-            if request.names_only and request.takes_names:
-                yield keys_pb2.ListKeyValuesResponse(names=[record.key for record in part], meta=meta)
-            else:
-                yield keys_pb2.ListKeyValuesResponse(records=[key_value_to_proto(record) for record in part], meta=meta)
-            meta = None
+        wanted = KeyPrefix(request.prefix, request.names_only, request.separator)
+        found = await self._large_reads.list_keys(wanted, consistency, timeout_s(request.header), after=request.after, limit=request.limit)
+        meta: common_pb2.ReadMeta | None = self._reads.meta(found.index, consistency, found.contact)
+        async with aclosing(found.parts):
+            async for part in found.parts:
+                if request.names_only and request.takes_names:
+                    yield keys_pb2.ListKeyValuesResponse(names=[record.key for record in part], meta=meta)
+                elif request.packed_layout == LAYOUT:
+                    yield keys_pb2.ListKeyValuesResponse(packed_records=pack_page(part), meta=meta)
+                else:
+                    yield keys_pb2.ListKeyValuesResponse(records=[key_value_to_proto(record) for record in part], meta=meta)
+                meta = None
         if meta is not None:
             yield keys_pb2.ListKeyValuesResponse(meta=meta)
 

@@ -72,7 +72,9 @@ def list_keys(
         records: Iterable[KeyValue] = chain.from_iterable(table.parts(start, end_of_prefix(prefix)))
         if names_only:
             records = map(KeyValue, map(attrgetter("key"), records))
-        found = records if sees is None else (record if sees(record.key) else None for record in records)
+        if sees is None:
+            return KeyList(prefix_index(state, prefix), _whole_parts(islice(records, limit or None)))
+        found = (record if sees(record.key) else None for record in records)
     return KeyList(prefix_index(state, prefix), _parts(found, limit))
 
 
@@ -121,6 +123,15 @@ def _results(records: Iterable[Record]) -> Iterator[TransactionResult]:
             yield from (TransactionResult(tuple(part)) for part in _parts(cast("Iterator[KeyValue]", group), 0))
         else:
             yield from (TransactionResult((record,)) for record in group)
+
+
+def _whole_parts(records: Iterator[KeyValue]) -> Iterator[Sequence[KeyValue]]:
+    """``_parts`` if no key is hidden. It has no step for each key, unless the keys are large."""
+    while part := list(islice(records, PART_KEYS)):
+        if sum([len(each.key) + len(each.value) for each in part]) < PART_BYTES:
+            yield part
+        else:
+            yield from _parts(part, 0)
 
 
 def _parts(records: Iterable[KeyValue | None], limit: int) -> Iterator[Sequence[KeyValue]]:

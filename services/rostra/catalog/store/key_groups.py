@@ -7,7 +7,7 @@ each ``SortedList``.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import islice
 from typing import Final, Generic, TypeVar
 
@@ -24,10 +24,12 @@ N = TypeVar("N")
 class KeyGroups(Generic[N]):
     """Groups by name. No group is empty."""
 
-    __slots__ = ("_groups",)
+    __slots__ = ("_groups", "_long")
 
     def __init__(self) -> None:
         self._groups: dict[N, tuple[Key, ...] | SortedList[Key]] = {}
+        self._long: set[N] = set()
+        """The names of the groups that are no tuples."""
 
     def __contains__(self, name: N) -> bool:
         return name in self._groups
@@ -35,6 +37,14 @@ class KeyGroups(Generic[N]):
     def of(self, name: N) -> Sequence[Key]:
         """The keys of the group, in order. Copy them if the group may change while they are in use."""
         return self._groups.get(name, ())
+
+    def by_name(self, *, is_frozen: bool) -> Mapping[N, Sequence[Key]]:
+        """All groups. ``is_frozen``: as they are at this call."""
+        if not is_frozen:
+            return self._groups
+        groups = self._groups.copy()
+        groups.update({name: tuple(groups[name]) for name in self._long})
+        return groups
 
     def behind(self, name: N, key: Key, limit: int) -> Sequence[Key]:
         """At most ``limit`` keys of the group behind ``key``, in order."""
@@ -59,6 +69,7 @@ class KeyGroups(Generic[N]):
             self._groups[name] = (*keys[:at], key, *keys[at:])
         else:
             self._groups[name] = SortedList((*keys, key))
+            self._long.add(name)
 
     def _remove(self, name: N, key: Key) -> None:
         keys = self._groups[name]
@@ -66,6 +77,7 @@ class KeyGroups(Generic[N]):
             keys.remove(key)
             if len(keys) <= MAX_TUPLE // 2:
                 self._groups[name] = tuple(keys)
+                self._long.remove(name)
         elif len(keys) > 1:
             at = keys.index(key)
             self._groups[name] = keys[:at] + keys[at + 1 :]

@@ -8,9 +8,10 @@ properties.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
+from operator import attrgetter
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -135,6 +136,18 @@ class Store:
         keys = list(islice(self._checks_in[status].irange(key, inclusive=(False, True)), limit))
         return list(zip(keys, self.checks.all_of(keys), strict=True))
 
+    def capture_checks(self, status: HealthStatus | None) -> Iterator[Check]:
+        """The checks that are in that state at the time of the call, in order of node and ID. None: in any state."""
+        return map(self.checks.finder(is_frozen=True), self.checks.keys() if status is None else list(self._checks_in[status]))
+
+    def check_keys(self, *, is_frozen: bool) -> Mapping[Key, Sequence[Key]]:
+        """The keys of the checks of each instance, and under an empty ID those of each node."""
+        return self._checks_of.by_name(is_frozen=is_frozen)
+
+    def count_instances(self, service: str) -> int:
+        """The number of instances of the service of that folded name."""
+        return len(self._instances.of(service))
+
     def count_checks_in(self, status: HealthStatus) -> int:
         """The number of checks in that state."""
         return len(self._checks_in[status])
@@ -177,7 +190,14 @@ class Store:
 
     def summaries(self) -> list[ServiceSummary]:
         """The summaries of all service names, in order."""
-        return [ServiceSummary(name, tuple(sorted(use.tags)), use.instances) for name, use in self.name_uses.items()]
+        return list(self.capture_summaries())
+
+    def capture_summaries(self) -> Iterator[ServiceSummary]:
+        """The same at the time of the call. Each is made when it is requested."""
+        names = list(self.name_uses)
+        uses = list(map(self.name_uses.__getitem__, names))
+        tags, counts = list(map(tuple, map(attrgetter("tags"), uses))), list(map(attrgetter("instances"), uses))
+        return map(ServiceSummary, names, map(tuple, map(sorted, tags)), counts)
 
     # --- changing ---
 

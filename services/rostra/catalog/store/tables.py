@@ -7,7 +7,7 @@ while entries are applied.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Any, Generic, Protocol, TypeAlias, TypeVar
 
@@ -94,6 +94,10 @@ class Table(Generic[K, R]):
         records = self._records.copy()
         return ((key, records.pop(key)) for key in self.keys())  # records that were replaced meanwhile are freed one by one
 
+    def finder(self, *, is_frozen: bool) -> Callable[[K], R]:
+        """A function that returns the record under a key, which must exist. ``is_frozen``: as the table is at this call."""
+        return (self._records.copy() if is_frozen else self._records).__getitem__
+
     def frozen(self) -> FrozenTable[K, R]:
         """The same copy, for look-ups."""
         return FrozenTable(self._records.copy(), self.keys())
@@ -110,6 +114,10 @@ class FrozenTable(Generic[K, R]):
 
     def __getitem__(self, key: K) -> R:
         return self._records[key]
+
+    def __iter__(self) -> Iterator[R]:
+        """Records in order of key."""
+        return map(self._records.__getitem__, self._order)
 
     def between(self, first: Any, last: Any) -> Iterator[R]:
         """As ``Table.between``."""

@@ -6,16 +6,17 @@ A walk begins with shallow copies of the tables, so it shows the topic as it was
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby
-from operator import attrgetter, itemgetter
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
 from typing import Final, TypeAlias
 
+from msgspec.structs import replace
+
 from rostra.catalog.store.store import Store, fold, without_coordinate
-from rostra.catalog.store.tables import FrozenTable, Key
+from rostra.catalog.store.tables import Key
 from rostra.catalog.store.topic_indexes import TopicIndexes
 from rostra.catalog.store.topic_types import ANY, check_entry, instance_entry, topic_entries
-from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.catalog import HealthStatus, ServiceInstance, ServiceSummary
 from rostra.common.model.topics import Entry, Topic, TopicKind, node_key
 
 Steps: TypeAlias = Iterator[Entry | None]
@@ -35,7 +36,7 @@ def count_entries(store: Store, topic: Topic) -> int:
         case TopicKind.SERVICES:
             return len(store.name_uses)
         case TopicKind.SERVICE:
-            return len(store.instance_keys(topic.name))
+            return store.count_instances(topic.name)
         case TopicKind.CHECKS if topic.name == ANY:
             return len(store.checks)
         case TopicKind.CHECKS if topic.name in STATES:
@@ -61,7 +62,7 @@ def walk(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
         case TopicKind.SERVICES:
             return _services(store, indexes, topic)
         case TopicKind.SERVICE:
-            return (instance_entry(instance) for _, instance in capture_instances(store, topic.name))
+            return map(instance_entry, capture_instances(store, topic.name)[1])
         case TopicKind.CHECKS:
             status = STATES.get(topic.name)
             return (check_entry(check) if status is None or check.status is status else None for _, check in store.checks.capture())
@@ -69,12 +70,22 @@ def walk(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
             return (Entry(session.id, session.modify_index, session) for _, session in store.sessions.capture())
 
 
-def capture_instances(store: Store, service: str) -> Iterator[tuple[Key, ServiceInstance]]:
-    """The instances that the service of that folded name has at the time of the call, in order of key."""
+def capture_instances(
+    store: Store, service: str, *, with_checks: bool = True, with_node_checks: bool = True
+) -> tuple[list[Key], Iterator[ServiceInstance]]:
+    """The keys and the instances that the service of that folded name has at the time of the call, in order of key."""
     keys = store.instance_keys(service)
-    if len(keys) <= AT_ONCE:
-        return zip(keys, store.instances(service), strict=True)
-    return _instances(keys, store.nodes.frozen(), store.services.frozen(), store.checks.frozen())
+    is_frozen = len(keys) > AT_ONCE
+    node_of, service_of = store.nodes.finder(is_frozen=is_frozen), store.services.finder(is_frozen=is_frozen)
+    check_of, groups = store.checks.finder(is_frozen=is_frozen and with_checks), store.check_keys(is_frozen=is_frozen and with_checks)
+
+    def join(key: Key) -> ServiceInstance:
+        node = node_of(key[0])
+        of_node = groups.get((key[0], ""), ()) if with_checks and with_node_checks else ()
+        checks = tuple(map(check_of, (*of_node, *groups.get(key, ())))) if with_checks else ()
+        return ServiceInstance(node if node.coordinate is None else replace(node, coordinate=None), service_of(key), checks)
+
+    return keys, map(join, keys) if is_frozen else iter(list(map(join, keys)))
 
 
 def in_key_order(steps: Iterable[Entry | None]) -> Steps:
@@ -98,16 +109,3 @@ def _services(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
         Entry(name, min(changed.get(Topic(TopicKind.SERVICE, fold(name)), floor), latest), ServiceSummary(name, tuple(sorted(tags)), count))
         for name, tags, count in uses
     )
-
-
-def _instances(
-    keys: Sequence[Key], nodes: FrozenTable[str, Node], services: FrozenTable[Key, Service], checks: FrozenTable[Key, Check]
-) -> Iterator[tuple[Key, ServiceInstance]]:
-    for name, on_node in groupby(keys, itemgetter(0)):
-        node = without_coordinate(nodes[name])
-        assert node is not None
-        checks_of: dict[str, list[Check]] = {}
-        for check in checks.between((name, ""), (f"{name}\0", "")):
-            checks_of.setdefault(fold(check.service_id), []).append(check)
-        for key in on_node:
-            yield key, ServiceInstance(node, services[key], (*checks_of.get("", ()), *checks_of.get(key[1], ())))

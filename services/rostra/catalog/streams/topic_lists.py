@@ -1,34 +1,33 @@
-"""``ListTopic``: lists that an agent reads without a view (docs/design/gateway.md#large-lists)."""
+"""``ListTopic``: the pages of ``LargeReads`` as messages (docs/design/gateway.md#large-lists)."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import aclosing
 from typing import Any, Final
 
 from rostra.catalog.driver.publisher import MAX_PART_BYTES, MAX_PART_ENTRIES
+from rostra.catalog.selection.large import LargeReads
 from rostra.catalog.serving.datacenters import stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import DEFAULT_WAIT_S, timeout_s
+from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
-from rostra.catalog.store.topic_walks import in_key_order
-from rostra.catalog.streams.topic_selection import TopicSelection
-from rostra.common.filters import schemas_of
+from rostra.catalog.store.store import fold
+from rostra.catalog.store.topic_types import check_entry, instance_entry
+from rostra.catalog.streams.messages import topic_of
+from rostra.common.model.catalog import Check, Node, ServiceInstance, ServiceSummary
+from rostra.common.model.conditions import Conditions
+from rostra.common.model.packed_instances import LAYOUT, pack_page
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_topics import entry_to_proto
-from rostra.common.model.topics import Entry
-from rostra.common.rpc.time_slices import TimeSlice, begin_request, in_slices
-from rostra.errors import Busy
+from rostra.common.model.selections import Fields, Page, Selection
+from rostra.common.model.topics import Entry, Topic, TopicKind, node_key
+from rostra.errors import BadRequest
 from rostra.v1.catalog_stream_pb2 import ListTopicRequest, ListTopicResponse
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
-from rostra.v1.common_pb2 import ReadOptions
 
 SMALL: Final = 1000
 """A view of so many entries takes a few MB, and serves stale reads in an outage. So even a first read is worth one."""
-PAUSE_S: Final = 50e-6
-"""The least time that a blocking query waits, for each record. Else one watcher of a busy catalog would take a whole core."""
-MAX_UNSENT: Final = 2_000_000
-"""Entries of all lists that are being sent: about 250 MB. Above it, a further list is refused."""
 
 
 class TopicLists(Servicer):
@@ -36,64 +35,62 @@ class TopicLists(Servicer):
 
     def __init__(self, parts: CatalogParts) -> None:
         super().__init__(parts)
-        self._schemas = schemas_of(parts.identity.datacenter)
-        self._capture = asyncio.Lock()
-        """Only one list at a time has copies of the tables."""
-        self._unsent = 0
+        self.large_reads = LargeReads(parts)
 
     @stream_in_any_datacenter(CatalogStreamServiceStub)
     async def ListTopic(self, request: ListTopicRequest, context: Any) -> AsyncIterator[ListTopicResponse]:  # noqa: N802
-        selection, consistency = TopicSelection(request, self._schemas), consistency_from_proto(request.options.consistency)
-        if request.only_if_large and selection.count_records(self._state.store) <= SMALL:
+        selection, asked = _selection(request), request.options
+        consistency = consistency_from_proto(asked.consistency)
+        if request.only_if_large and self.large_reads.count_records(selection) <= SMALL:
             await self._access.caller()  # refuses an unknown token
             yield ListTopicResponse(is_small=True)
             return
-        await self._reads.wait(consistency, timeout_s(request.header))
-        if request.options.wait_index:
-            await self._block(request, selection)
-        async with self._capture:
-            if self._unsent > MAX_UNSENT:
-                raise Busy("too many large lists are being sent", retry_after_s=1.0)
-            time_slice, caller = await begin_request(), await self._access.caller()
-            first = ListTopicResponse(meta=self._reads.meta(0, consistency), is_empty=not selection.count_records(self._state.store))
-            indexes, steps = selection.indexes(self._state, caller), selection.steps(self._state, caller)
-            first.meta.index = await _highest(indexes, time_slice)
-            entries = [entry async for entry in in_slices(in_key_order(steps), time_slice) if entry is not None]
-            first.hides = selection.hides
-        self._unsent += len(entries)
-        try:
-            yield first
-            for part in _parts(entries):
-                yield part
-                if time_slice.is_over():
-                    await time_slice.next()
-        finally:
-            self._unsent -= len(entries)
+        found = await self.large_reads.list(
+            selection, consistency, timeout_s(request.header), wait_index=asked.wait_index, wait_s=asked.wait_ms / 1000
+        )
+        async with aclosing(found.pages):
+            meta = self._reads.meta(found.index, consistency, found.contact)
+            yield ListTopicResponse(meta=meta, hides=found.hides, is_empty=found.is_empty)
+            latest = found.index if selection.fields is Fields.OWN else 0
+            async for page in found.pages:
+                for part in _packed(page) if request.packed_layout == LAYOUT else _parts(self._entry(each, latest) for each in page):
+                    yield part
 
-    async def _block(self, request: ListTopicRequest, selection: TopicSelection) -> None:
-        """Returns when the list may differ from the one that the caller has, or the time is up."""
-
-        def last_change() -> int:
-            return max(1, *map(self._state.topics.of, selection.topics))
-
-        clock, asked = asyncio.get_running_loop().time, request.options
-        not_before = clock() + min(asked.wait_ms / 1000 or DEFAULT_WAIT_S, PAUSE_S * selection.count_records(self._state.store))
-        async with self._capture:
-            time_slice, caller = await begin_request(), await self._access.caller()
-            seen = last_change()
-            if await _highest(selection.indexes(self._state, caller), time_slice) > asked.wait_index:
-                seen = asked.wait_index
-        options = ReadOptions(consistency=asked.consistency, wait_index=seen, wait_ms=asked.wait_ms)
-        await self._reads.wait_for_change(options, timeout_s(request.header), lambda: selection.topics, last_change)
-        await asyncio.sleep(not_before - clock())
+    def _entry(self, record: Node | ServiceSummary | ServiceInstance | Check, latest: int) -> Entry:
+        """The record as a view has it. ``latest`` is the highest index that a summary can have."""
+        match record:
+            case Node():
+                return Entry(node_key(record.name), record.modify_index, record)
+            case ServiceSummary():
+                return Entry(record.name, min(self._state.topics.of(Topic(TopicKind.SERVICE, fold(record.name))), latest), record)
+            case ServiceInstance():
+                return instance_entry(record)
+            case Check():
+                return check_entry(record)
 
 
-async def _highest(indexes: Iterator[int], time_slice: TimeSlice) -> int:
-    """At least 1, because 0 means "do not wait"."""
-    return max([index async for index in in_slices(indexes, time_slice)]) or 1
+def _selection(request: ListTopicRequest) -> Selection:
+    topic = topic_of(request.topic)
+    try:
+        fields = Fields(request.fields)
+    except ValueError:
+        raise BadRequest("topic.kind cannot be listed with these fields", field="topic.kind") from None
+    conditions = Conditions.of(request.tags, [(pair.key, pair.value) for pair in request.node_meta], passing_only=request.passing_only)
+    with_checks = request.packed_layout != LAYOUT or fields is not Fields.CATALOG_SERVICE
+    return Selection(topic, conditions, fields, request.options.filter, request.wan_addresses, with_checks)
 
 
-def _parts(entries: list[Entry]) -> Iterator[ListTopicResponse]:
+def _packed(page: Page) -> Iterator[ListTopicResponse]:
+    """The size of a page is only an estimate, so this divides it further if necessary."""
+    packed = pack_page(page)
+    if len(packed) > MAX_PART_BYTES and len(page) > 1:
+        yield from _packed(page[: len(page) // 2])
+        yield from _packed(page[len(page) // 2 :])
+    else:
+        yield ListTopicResponse(packed_records=packed)
+
+
+def _parts(entries: Iterable[Entry]) -> Iterator[ListTopicResponse]:
     part, size = [], 0
     for message in map(entry_to_proto, entries):
         part.append(message)

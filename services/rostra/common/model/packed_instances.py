@@ -1,4 +1,4 @@
-"""The entries of a service as MessagePack, for the answers to questions (docs/design/views.md#first-questions).
+"""Records as MessagePack: the entries of a service for a first answer (docs/design/views.md#first-questions), and the pages of lists.
 
 A record is the list of its fields, which msgspec converts several times faster than protobuf. The bytes follow the classes of this version,
 so they are no contract: they are used only between processes with the same ``LAYOUT``.
@@ -6,8 +6,9 @@ so they are no contract: they are used only between processes with the same ``LA
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cache
+from itertools import starmap
 from operator import attrgetter
 from types import GenericAlias
 from typing import Any, Final
@@ -33,38 +34,63 @@ def pack(entries: Sequence[Entry]) -> bytes:
     for entry in entries:
         instance = entry.value
         assert isinstance(instance, ServiceInstance)
-        checks = [
-            (_start_of_check(each), None if each.definition is NO_DEFINITION else each.definition, each.create_index, each.modify_index)
-            for each in instance.checks
-        ]
-        rows.append((entry.key, entry.index, astuple(instance.node), astuple(instance.service), checks))
+        rows.append((entry.key, entry.index, astuple(instance.node), astuple(instance.service), _check_rows(instance.checks)))
     return _encode(rows)
 
 
 def unpack(data: bytes) -> tuple[Entry, ...]:
     """Raises ``Unavailable`` if the bytes are not from ``pack``."""
+    rows = _rows(Entry, data)
+    return tuple([Entry(key, index, _instance(node, service, checks)) for key, index, node, service, checks in rows])
+
+
+def pack_page(page: Sequence[Any]) -> bytes:
+    """Packs records of one type, at least one: nodes, summaries, instances, checks or keys."""
+    if isinstance(page[0], Check):
+        return _encode(_check_rows(page))
+    if isinstance(page[0], ServiceInstance):
+        return _encode([(astuple(each.node), astuple(each.service), _check_rows(each.checks)) for each in page])
+    return _encode([*map(astuple, page)])
+
+
+def unpack_page(record: type[Struct], data: bytes) -> list[Any]:
+    """Raises ``Unavailable`` if the bytes are not from ``pack_page`` for this type of record."""
+    rows = _rows(record, data)
+    if record is Check:
+        return _checks(rows)
+    return [*starmap(_instance if record is ServiceInstance else record, rows)]
+
+
+def _check_rows(checks: Iterable[Check]) -> list[tuple[Any, ...]]:
+    return [
+        (_start_of_check(each), None if each.definition is NO_DEFINITION else each.definition, each.create_index, each.modify_index)
+        for each in checks
+    ]
+
+
+def _checks(rows: Iterable[Any]) -> list[Check]:
+    make: Callable[..., Check] = Check
+    return [make(*start, definition or NO_DEFINITION, created, modified) for start, definition, created, modified in rows]
+
+
+def _instance(node: tuple[Any, ...], service: tuple[Any, ...], checks: list[Any]) -> ServiceInstance:
+    return ServiceInstance(Node(*node), Service(*service), tuple(_checks(checks)))
+
+
+def _rows(record: type[Struct], data: bytes) -> list[Any]:
     try:
-        rows = _decoder()(data)
+        return _decoder(record)(data)
     except (DecodeError, UnicodeDecodeError, RecursionError):
-        raise Unavailable("the server sent instances that cannot be decoded") from None
-    entries = []
-    for key, index, node, service, check_rows in rows:
-        checks = tuple(map(_check, check_rows))
-        entries.append(Entry(key, index, ServiceInstance(Node(*node), Service(*service), checks)))
-    return tuple(entries)
-
-
-def _check(row: tuple[Any, ...]) -> Check:
-    start, definition, create_index, modify_index = row
-    values: tuple[Any, ...] = (*start, definition or NO_DEFINITION, create_index, modify_index)
-    return Check(*values)
+        raise Unavailable("the server sent records that cannot be decoded") from None
 
 
 @cache
-def _decoder() -> Callable[[bytes], Any]:
+def _decoder(record: type[Struct]) -> Callable[[bytes], list[Any]]:
     """Checks the type of each field. It is made at its first use, so that an agent starts sooner."""
-    check = GenericAlias(tuple, (_row_type(Check, _BEFORE_DEFINITION), CheckDefinition | None, int, int))
-    row = GenericAlias(tuple, (str, int, _row_type(Node), _row_type(Service), GenericAlias(list, check)))
+    check = (_row_type(Check, _BEFORE_DEFINITION), CheckDefinition | None, int, int)
+    instance = (_row_type(Node), _row_type(Service), GenericAlias(list, GenericAlias(tuple, check)))
+    nested: dict[type[Struct], tuple[Any, ...]] = {Check: check, ServiceInstance: instance, Entry: (str, int, *instance)}
+    row = GenericAlias(tuple, nested[record]) if record in nested else _row_type(record)
     return msgpack.Decoder(GenericAlias(list, row)).decode
 
 

@@ -12,7 +12,7 @@ def with_wan_addresses(entry: Entry) -> Entry:
     """Translates an entry of a topic."""
     match entry.value:
         case Node() as node:
-            return replace(entry, value=_node(node))
+            return replace(entry, value=wan_node(node))
         case Service() as service:
             return replace(entry, value=_service(service))
         case ServiceInstance() as instance:
@@ -21,7 +21,7 @@ def with_wan_addresses(entry: Entry) -> Entry:
             return entry
 
 
-def _node(node: Node) -> Node:
+def wan_node(node: Node) -> Node:
     return replace(node, address=node.tagged_addresses.get("wan") or node.address)
 
 
@@ -31,4 +31,4 @@ def _service(service: Service) -> Service:
 
 
 def wan_instance(instance: ServiceInstance) -> ServiceInstance:
-    return replace(instance, node=_node(instance.node), service=_service(instance.service))
+    return replace(instance, node=wan_node(instance.node), service=_service(instance.service))

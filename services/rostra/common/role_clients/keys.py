@@ -12,7 +12,9 @@ from msgspec import Struct
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix, ListedKeys, NearKeys
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Transaction, TransactionResult
+from rostra.common.model.packed_instances import LAYOUT, unpack_page
 from rostra.common.model.proto_keys import key_value_from_proto, transaction_result_from_proto, transaction_to_proto
+from rostra.common.model.selections import NearLists
 from rostra.common.role_clients.calls import Repeat, ServerChoice, ServerClient, converted
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.tracing.steps import TRACES, for_each
@@ -37,10 +39,13 @@ class KeyValueClient(ServerClient):
 
     stub = KeyValueServiceStub
 
-    def __init__(self, servers: ServerChoice | aio.Channel, datacenter: str = "", near: NearKeys | None = None) -> None:
-        """``near`` is the catalog behind ``servers``, if it is in this process."""
+    def __init__(
+        self, servers: ServerChoice | aio.Channel, datacenter: str = "", near: NearKeys | None = None, near_lists: NearLists | None = None
+    ) -> None:
+        """``near`` and ``near_lists`` are the catalog behind ``servers``, if it is in this process."""
         super().__init__(servers, datacenter)
         self._near = near
+        self._near_lists = near_lists
 
     async def get(self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT) -> keys_pb2.GetKeysResponse:
         """The message with at most 1024 keys. It may have fewer results than there are ``keys``: ask again for the rest."""
@@ -88,6 +93,11 @@ class KeyValueClient(ServerClient):
     ) -> ListedKeys:
         """Returns as soon as the first part is there. ``names_only``: the keys without values, each up to the first separator behind the
         prefix. ``after`` and ``limit`` select a part of the list."""
+        if (near := self._near_lists) is not None:
+            wanted = KeyPrefix(prefix, names_only, separator)
+            return await self._servers.ask(
+                lambda _, hold_s: near.list_keys(wanted, consistency, hold_s, after=after, limit=limit), Repeat.FREELY
+            )
         request = keys_pb2.ListKeyValuesRequest(
             consistency=_level(consistency),
             prefix=prefix,
@@ -96,6 +106,7 @@ class KeyValueClient(ServerClient):
             after=after,
             limit=limit,
             takes_names=names_only,
+            packed_layout=LAYOUT,
         )
         first, others = await self._stream("ListKeyValues", request, is_often_short=True)
         if not first.HasField("meta"):
@@ -182,6 +193,8 @@ def _contact(meta: common_pb2.ReadMeta) -> Contact:
 
 
 def _records(part: keys_pb2.ListKeyValuesResponse) -> Sequence[KeyValue]:
+    if packed := part.packed_records:
+        return unpack_page(KeyValue, packed)
     return [*map(key_value_from_proto, part.records), *map(KeyValue, part.names[:])]
 
 

@@ -1,78 +1,87 @@
-"""Client of ``CatalogStreamService.ListTopic``: lists that a catalog filters, and sends in parts."""
+"""Lists that a catalog selects, in pages: by a direct call within the process, else by ``CatalogStreamService.ListTopic``."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
-from typing import Self
+from functools import partial
+from typing import Final, Self
 
 from grpc import aio
 from msgspec import Struct
+from msgspec.structs import replace
 
+from rostra.common.model.catalog import Check, HealthStatus, Node, ServiceInstance, ServiceSummary
 from rostra.common.model.consistency import Contact
+from rostra.common.model.packed_instances import LAYOUT, unpack_page
 from rostra.common.model.proto import topic_to_proto
 from rostra.common.model.proto_topics import entry_from_proto
-from rostra.common.model.topics import Entry, Topic
-from rostra.common.role_clients.calls import ServerChoice, ServerClient
+from rostra.common.model.selections import ListedTopic, NearLists, Page, Selection
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.role_clients.calls import Repeat, ServerChoice, ServerClient, converted
 from rostra.common.role_clients.catalog import ReadOptions, options_to_proto
-from rostra.v1.catalog_stream_pb2 import FILTER_FIELDS_UNSPECIFIED, FilterFields, ListTopicRequest, ListTopicResponse, MetaPair
+from rostra.v1.catalog_stream_pb2 import FilterFields, ListTopicRequest, ListTopicResponse, MetaPair
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
-
-class Selection(Struct, frozen=True):
-    """A topic, and the conditions besides the filter. The fields are those of ``ListTopicRequest``."""
-
-    topic: Topic
-    node_meta: tuple[tuple[str, str], ...] = ()
-    fields: FilterFields.ValueType = FILTER_FIELDS_UNSPECIFIED
-    tags: tuple[str, ...] = ()
-    passing_only: bool = False
-
-
-class ListedTopic(Struct, frozen=True):
-    """The first part of a ``ListTopicResponse``, and the call that brings the others."""
-
-    index: int
-    contact: Contact
-    hides: bool
-    is_empty: bool
-    _others: AsyncGenerator[ListTopicResponse, None]
-
-    async def next_part(self) -> list[Entry]:
-        """Returns an empty list at the end."""
-        part = await anext(self._others, None)
-        return [] if part is None else list(map(entry_from_proto, part.entries))
-
-    async def aclose(self) -> None:
-        await self._others.aclose()
+_RECORDS: Final[dict[TopicKind, type[Struct]]] = {
+    TopicKind.NODES: Node,
+    TopicKind.SERVICES: ServiceSummary,
+    TopicKind.SERVICE: ServiceInstance,
+    TopicKind.CHECKS: Check,
+}
 
 
 class TopicListClient(ServerClient):
-    """``translates_wan``: the records of other datacenters have their WAN addresses."""
+    """Lists topics. ``translates_wan``: the records of other datacenters have their WAN addresses. ``near`` is the catalog behind
+    ``servers``, if it is in this process."""
 
     stub = CatalogStreamServiceStub
 
-    def __init__(self, servers: ServerChoice | aio.Channel, datacenter: str = "", *, translates_wan: bool = False) -> None:
+    def __init__(
+        self, servers: ServerChoice | aio.Channel, datacenter: str = "", *, translates_wan: bool = False, near: NearLists | None = None
+    ) -> None:
         super().__init__(servers, datacenter)
         self._translates_wan = translates_wan
+        self._near = near
 
     def of(self, datacenter: str) -> Self:
-        return type(self)(self._servers, datacenter, translates_wan=self._translates_wan)
+        return type(self)(self._servers, datacenter, translates_wan=self._translates_wan) if datacenter else self
+
+    def may_be_large(self, topic: Topic) -> bool:
+        """Whether to ask for pages before a view. Another process is not asked about one service, because most are small."""
+        if self._near is not None:
+            return self._near.is_large(topic)
+        return topic.kind is not TopicKind.SERVICE
 
     async def list(self, selection: Selection, options: ReadOptions, *, only_if_large: bool = False) -> ListedTopic | None:
-        """Returns None for a small topic with ``only_if_large``. Close the result. Raises ``Unsupported`` for a server of version 0.4."""
+        """Applies the filter of ``options``. With ``only_if_large``, another process returns None for a small topic. Raises
+        ``Unsupported`` for a server of version 0.4."""
+        if (near := self._near) is not None:
+            ask = partial(near.list, replace(selection, filter=options.filter), options.consistency)
+            return await self._servers.ask(
+                lambda _, hold_s: ask(hold_s, wait_index=options.wait_index, wait_s=options.wait_s), Repeat.FREELY
+            )
+        conditions = selection.conditions
         request = ListTopicRequest(
             options=options_to_proto(options),
             topic=topic_to_proto(selection.topic),
-            fields=selection.fields,
-            node_meta=[MetaPair(key=key, value=value) for key, value in selection.node_meta],
-            tags=selection.tags,
-            passing_only=selection.passing_only,
+            fields=FilterFields.ValueType(selection.fields),
+            node_meta=[MetaPair(key=key, value=value) for key, value in conditions.node_meta],
+            tags=conditions.tags,
+            passing_only=conditions.worst is HealthStatus.PASSING,
             wan_addresses=self._translates_wan and bool(self._datacenter),
             only_if_large=only_if_large,
+            packed_layout=LAYOUT,
         )
         first, others = await self._stream("ListTopic", request)
         if first.is_small:
             await anext(others, None)  # a call that is closed before its end counts as failed
             return None
         contact = Contact(known_leader=first.meta.known_leader, last_contact_ms=first.meta.last_contact_ms)
-        return ListedTopic(first.meta.index, contact, first.hides, first.is_empty, others)
+        pages = converted(partial(_page, _RECORDS[selection.topic.kind]), others, first)
+        await anext(pages)  # the first part has no records; closing ``pages`` now ends the call
+        return ListedTopic(first.meta.index, contact, first.hides, first.is_empty, pages)
+
+
+def _page(record: type[Struct], part: ListTopicResponse) -> Page:
+    if packed := part.packed_records:
+        return unpack_page(record, packed)
+    return [entry_from_proto(each).value for each in part.entries]

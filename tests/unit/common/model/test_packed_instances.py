@@ -20,11 +20,13 @@ from rostra.common.model.catalog import (
     ServiceAddress,
     ServiceInstance,
     ServicePort,
+    ServiceSummary,
     Weights,
 )
-from rostra.common.model.packed_instances import LAYOUT, pack, unpack
+from rostra.common.model.keys import KeyValue
+from rostra.common.model.packed_instances import LAYOUT, pack, pack_page, unpack, unpack_page
 from rostra.common.model.proto_topics import entry_from_proto, entry_to_proto
-from rostra.common.model.topics import Entry
+from rostra.common.model.topics import Entry, Value
 from rostra.errors import Unavailable
 
 NODE = Node("nöde", "10.0.0.1", "id", {"wan": "192.0.2.1"}, NO_SEGMENT, 1, 2**64 - 1, locality=Locality("eu", "a"))
@@ -48,6 +50,14 @@ def test_an_entry_arrives_as_it_does_in_protobuf() -> None:
 
 def test_other_fields_need_another_layout() -> None:
     assert (LAYOUT, zlib.crc32(repr(layout_of(ServiceInstance)).encode())) == (1, 1602055988), "adapt pack and unpack, and raise LAYOUT"
+    assert (LAYOUT, zlib.crc32(repr([layout_of(ServiceSummary), layout_of(KeyValue)]).encode())) == (1, 3021402991), "raise LAYOUT"
+
+
+@pytest.mark.parametrize(
+    "record", [NODE, CHECK, ENTRY.value, ServiceSummary("web", ("a", "b"), 2), KeyValue(b"\xff", b"v", 2**64 - 1, "s", 1, 2, 3)]
+)
+def test_a_page_arrives_as_it_does_in_protobuf(record: Value) -> None:
+    assert unpack_page(type(record), pack_page([record] * 2)) == [entry_from_proto(entry_to_proto(Entry("key", 1, record))).value] * 2
 
 
 @pytest.mark.parametrize(

@@ -11,13 +11,18 @@ from urllib.parse import quote
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.store import topic_walks
+from rostra.catalog.selection import large, pages
+from rostra.catalog.selection.selector import Selector
+from rostra.catalog.store import key_groups, topic_walks
 from rostra.catalog.streams import topic_lists
+from rostra.common.access.caller import unrestricted
+from rostra.common.filters import schemas_of
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.topics import NODES, Topic, TopicKind
+from rostra.common.model.selections import Selection
+from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 from rostra.common.role_clients.catalog import ReadOptions
-from rostra.common.role_clients.topic_lists import Selection, TopicListClient
+from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.common.rpc import time_slices
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.inprocess import InProcessChannel
@@ -67,9 +72,9 @@ async def coordinates():
 
 
 class Gateway:
-    def __init__(self, catalog, hub):
+    def __init__(self, catalog, hub, near=None):
         self.hub = hub
-        self.lists = TopicListClient(InProcessChannel(catalog.handlers, verify=True))
+        self.lists = TopicListClient(InProcessChannel(catalog.handlers, verify=True), near=near)
         self.reads = Reads(hub, self.lists, coordinates, GatewaySettings())
         self.endpoints = CatalogReads(self.reads, GatewaySettings())
 
@@ -96,6 +101,7 @@ class Gateway:
 @pytest.fixture(autouse=True)
 def small_parts(monkeypatch):
     monkeypatch.setattr(topic_walks, "AT_ONCE", 3)
+    monkeypatch.setattr(pages, "PAGE_RECORDS", 3)
     monkeypatch.setattr(topic_lists, "MAX_PART_ENTRIES", 3)
     monkeypatch.setattr(large_lists, "PIECE_BYTES", 100)
 
@@ -122,15 +128,29 @@ async def tight(catalog, add_hub):
     return Gateway(catalog, add_hub(catalog, down_policy=DownPolicy.KEEP, limits=HubLimits(view_bytes=1)))
 
 
+@pytest.fixture
+async def near(catalog, add_hub):
+    return Gateway(catalog, add_hub(catalog, down_policy=DownPolicy.KEEP), catalog.role.near_lists)
+
+
+@pytest.mark.parametrize("way", ["direct", "packed", "protobuf"])
 @pytest.mark.parametrize("who", ["management", "limited", "anonymous"])
-async def test_each_list_is_the_same_with_and_without_a_view(catalog, roomy, tight, who):
+async def test_each_list_is_the_same_with_and_without_a_view(catalog, roomy, tight, who, way, monkeypatch):
+    unused = {"direct": ("_packed", "_parts"), "packed": ("_parts",), "protobuf": ("_packed",)}[way]
+    for name in unused:
+        monkeypatch.delattr(topic_lists, name)
+    if way == "direct":
+        tight = Gateway(catalog, tight.hub, catalog.role.near_lists)
+    if way == "protobuf":
+        monkeypatch.setattr(topic_lists, "LAYOUT", 99)
     secret = {"management": MANAGEMENT, "limited": await token(catalog, SOME), "anonymous": ""}[who]
     for path, queries in LISTS.items():
         for query in queries:
             for pretty, encoding in (("", ""), ("&pretty", "gzip")):
                 expected = await roomy.get(path, query + pretty, secret, encoding=encoding)
                 assert expected.status == 200
-                found = await tight.get(path, query + pretty, secret, encoding=encoding, without_views=not secret)  # an empty view fits
+                is_forced = not secret or way != "packed"  # else the size decides; an empty view fits
+                found = await tight.get(path, query + pretty, secret, encoding=encoding, without_views=is_forced)
                 assert found == expected, (path, query)
 
 
@@ -141,6 +161,42 @@ async def test_a_large_list_gets_a_view_only_when_it_is_read_again(roomy, monkey
     assert roomy.hub.stats()["views"]["topics"] == "1"
     assert await roomy.get("health_state/any") == first
     assert roomy.hub.stats()["views"]["topics"] == "3"  # the checks, and the services as their signal
+
+
+@pytest.mark.parametrize(
+    ("path", "query"),
+    [(path, "") for path in LISTS if not path.endswith(("warning", "odd"))] + [("services/", "node-meta=zone:1")],
+)
+async def test_the_first_read_at_a_server_needs_no_view(near, monkeypatch, path, query):
+    selected, select = [], Selector.pages
+    monkeypatch.setattr(Selector, "pages", lambda *arguments: selected.append(arguments) or select(*arguments))
+    monkeypatch.setattr(large, "FEW", 5)
+    first = await near.get(path, query)
+    assert near.hub.stats()["views"]["topics"] == "0"
+    assert len(selected) == 1
+    assert await near.get(path, query) == first
+    assert len(selected) == 1
+
+
+@pytest.mark.parametrize("topic", [Topic(TopicKind.SERVICE, "web"), ANY_CHECKS, NODES, SERVICES_WITH_INSTANCES])
+async def test_a_list_is_that_of_one_moment(catalog, topic, monkeypatch):
+    monkeypatch.setattr(key_groups, "MAX_TUPLE", 2)
+    await catalog.role.writes.write(replace(instance(9), checks=tuple(Check("n9", f"c{each}", "more") for each in range(4))))
+    selector, store = Selector(Selection(topic), schemas_of("dc1")), catalog.role.driver.state.store
+    expected = list(selector.pages(store, selector.sieve(unrestricted())))
+    begun = selector.pages(store, selector.sieve(unrestricted()))
+    await catalog.role.writes.write(Deregistration("n9"))
+    assert list(begun) == expected != list(selector.pages(store, selector.sieve(unrestricted())))
+
+
+async def test_a_page_has_a_limit_in_bytes(catalog, near, monkeypatch):
+    monkeypatch.setattr(pages, "PAGE_BYTES", 5000)
+    checks = tuple(Check("n3", f"long{each}", "long", output="x" * 3000) for each in range(9))
+    await catalog.role.writes.write(replace(instance(3), checks=checks))
+    TOKEN.set(MANAGEMENT)
+    found = await near.lists.list(Selection(ANY_CHECKS), ReadOptions())
+    sizes = [sum(len(check.output) for check in page) async for page in found.pages]
+    assert (sum(sizes), max(sizes)) == (27_000, 3000)
 
 
 async def test_a_moved_instance_wakes_the_list_of_all_checks(catalog, roomy, tight):
@@ -175,13 +231,13 @@ async def test_a_blocking_query_waits_for_a_change_or_its_time(catalog, tight, p
 
 
 async def test_a_watcher_that_is_always_behind_is_slowed_down_by_the_size_of_the_list(world, monkeypatch):
-    monkeypatch.setattr(topic_lists, "PAUSE_S", 100.0)
+    monkeypatch.setattr(large, "PAUSE_S", 100.0)
     world.hub.apply_all([instance(1), instance(2)])
     waiting = asyncio.create_task(TopicListClient(world.hub.channel).list(Selection(NODES), ReadOptions(wait_index=1)))
     await skip(100)
     assert not waiting.done()
     await skip(200)
-    await (await waiting).aclose()
+    await (await waiting).pages.aclose()
 
 
 async def test_a_blocking_query_whose_server_is_lost_gets_the_present_list(tight, monkeypatch):
@@ -189,7 +245,7 @@ async def test_a_blocking_query_whose_server_is_lost_gets_the_present_list(tight
         raise Unavailable("the server has stopped")
 
     before = await tight.get("nodes/")
-    monkeypatch.setattr(topic_lists.TopicLists, "_block", lost)
+    monkeypatch.setattr(large.LargeReads, "_block", lost)
     assert await tight.get("nodes/", f"index={before.index}") == before
 
 
@@ -197,7 +253,7 @@ async def test_with_a_server_that_has_no_lists_views_answer_or_refuse(roomy, tig
     def unknown(*_):
         raise Unsupported("Method not found!")
 
-    monkeypatch.setattr(topic_lists, "TopicSelection", unknown)
+    monkeypatch.setattr(topic_lists, "_selection", unknown)
     monkeypatch.setattr(endpoints, "MANY_SERVICES", 5)
     assert b"db4" in (await roomy.get("services/", "node-meta=zone:0")).body
     assert [(await gateway.get("nodes/")).status for gateway in (roomy, tight)] == [200, 429]
@@ -230,7 +286,7 @@ async def test_a_long_list_of_a_view_is_indented_in_parts(world, monkeypatch, qu
 
 
 async def test_lists_that_are_not_read_have_a_limit(world, monkeypatch):
-    monkeypatch.setattr(topic_lists, "MAX_UNSENT", 10)
+    monkeypatch.setattr(large, "MAX_UNSENT", 10)
     world.hub.apply_all([instance(number) for number in range(10)])
     servicer = topic_lists.TopicLists(world.hub.catalog.role._parts)
     request = topic_lists.ListTopicRequest(topic={"kind": "TOPIC_KIND_CHECKS", "name": "any"})
@@ -251,8 +307,7 @@ async def test_another_datacenter_filters_by_the_addresses_that_it_shows(world, 
     dc2.apply_all([instance(3), instance(4)])
     lists = TopicListClient(world.hub.servers, translates_wan=True).of("dc2")
     found = await lists.list(Selection(NODES), ReadOptions(filter='Address == "192.0.2.4" and Datacenter == dc2'))
-    assert [(entry.key, entry.value.address) for entry in await found.next_part()] == [("n4", "192.0.2.4")]
-    assert await found.next_part() == []
+    assert [(node.name, node.address) async for page in found.pages for node in page] == [("n4", "192.0.2.4")]
 
 
 async def test_a_parked_query_is_answered_when_its_view_becomes_too_large(world):

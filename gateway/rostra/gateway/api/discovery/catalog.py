@@ -58,6 +58,9 @@ class CatalogReads:
             return await self._reads.answer(whole)
         match = compile_filter(text, self._schemas.catalog_service) if text else None
         listed = request.rights.see((SERVICES_WITH_INSTANCES,))
+        may_be_first = not self._reads.first_reads.was_read(listed[0]) and (meta or not understands(text, SUMMARY))
+        if may_be_first and (answer := await self._reads.first_answer(self._read_by_catalog(request))):
+            return answer
         most_instances = MANY_STALE_INSTANCES if options.consistency is Consistency.STALE else MANY_INSTANCES
         while True:
             try:
@@ -68,6 +71,7 @@ class CatalogReads:
                 raise
             await take_turn("services by instances")  # many requests may have waited for the same barrier
             names = service_names(reading)
+            self._reads.first_reads.note(listed[0])  # it has a view now
             if len(names) > MANY_SERVICES and not meta and understands(text, SUMMARY):
                 return await self._reads.answer(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
             if (len(names) > MANY_SERVICES or count_instances(reading) > most_instances) and (answer := await self._by_catalog(request)):
@@ -82,8 +86,12 @@ class CatalogReads:
 
     async def _by_catalog(self, request: Request) -> Answer | StreamedAnswer | None:
         """The services with matching instances, as a catalog selects them; None if it is too old for that."""
+        return await self._reads.without_views(self._read_by_catalog(request))
+
+    def _read_by_catalog(self, request: Request) -> Read:
         lookup = replace(lookups.services_on((), node_meta(request.parameters)), topics=(SERVICES_WITH_INSTANCES, NODES))
-        return await self._reads.without_views(self.prepare(request, self._discovery_options(request), lookup, None, cacheable=True))
+        read = self.prepare(request, self._discovery_options(request), lookup, None, cacheable=True)
+        return read.at(self._reads.reader.contact)
 
     def services_read(self, request: Request) -> Read | None:
         """The same as a single read; None if it takes two."""

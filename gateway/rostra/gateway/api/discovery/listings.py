@@ -1,57 +1,60 @@
-"""The lists of ``lookups`` as a catalog selects them, for reads without a view."""
+"""The lists of ``lookups`` for reads without a view: what a catalog selects, and the JSON of each page in one call of the encoder."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import partial
-from typing import TypeAlias
+from operator import attrgetter
+from typing import Final
 
-from rostra.common.model.catalog import Check, Node, ServiceInstance
-from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, Entry, Topic
-from rostra.common.role_clients.topic_lists import Selection
-from rostra.gateway.api.discovery import fragments
-from rostra.gateway.reads.lookup import Listing, Row
-from rostra.v1.catalog_stream_pb2 import FILTER_FIELDS_CATALOG_SERVICE, FILTER_FIELDS_CHECK, FILTER_FIELDS_UNSPECIFIED
+from rostra.common.model.conditions import NO_CONDITIONS, Conditions
+from rostra.common.model.selections import Fields, Page, Selection
+from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, Topic
+from rostra.gateway.api.discovery.records import catalog_service_record, check_record, instance_record, node_record
+from rostra.gateway.http.encoding import encode_json
+from rostra.gateway.reads.lookup import Listing
 
-Pairs: TypeAlias = tuple[tuple[str, str], ...]
-Render: TypeAlias = Callable[[Entry], bytes]
+_NODE_OF_INSTANCE: Final = attrgetter("node.name")
 
 
-def nodes(render: Render, meta: Pairs) -> Listing:
-    return Listing(Selection(NODES, meta), partial(_row, render))
+def nodes(datacenter: str, conditions: Conditions) -> Listing:
+    def render(page: Page) -> bytes:
+        return encode_json([node_record(node, datacenter) for node in page])
+
+    return Listing(Selection(NODES, conditions), render, attrgetter("name"))
 
 
-def services(meta: Pairs = (), *, by_instances: bool = False) -> Listing:
-    fields = FILTER_FIELDS_CATALOG_SERVICE if by_instances else FILTER_FIELDS_UNSPECIFIED
-    return Listing(Selection(SERVICES_WITH_INSTANCES, meta, fields), partial(_row, fragments.summary), b"{}")
+def services(conditions: Conditions = NO_CONDITIONS, *, by_instances: bool = False) -> Listing:
+    def render(page: Page) -> bytes:
+        return encode_json({summary.name: summary.tags for summary in page})
+
+    fields = Fields.CATALOG_SERVICE if by_instances else Fields.OWN
+    return Listing(Selection(SERVICES_WITH_INSTANCES, conditions, fields), render, lambda _: "", b"{}")
 
 
-def instances(render: Render, topic: Topic, tags: tuple[str, ...], meta: Pairs, *, passing: bool, with_checks: bool) -> Listing:
-    fields = FILTER_FIELDS_UNSPECIFIED if with_checks else FILTER_FIELDS_CATALOG_SERVICE
-    return Listing(Selection(topic, meta, fields, tags, passing_only=passing), partial(_row, render))
+def catalog_service(datacenter: str, conditions: Conditions, topic: Topic) -> Listing:
+    def render(page: Page) -> bytes:
+        return encode_json([catalog_service_record(each.node, each.service, datacenter) for each in page])
+
+    return Listing(Selection(topic, conditions, Fields.CATALOG_SERVICE, with_checks=False), render, _NODE_OF_INSTANCE)
 
 
-def service_checks(topic: Topic, meta: Pairs) -> Listing:
-    def rows(entry: Entry) -> list[Row]:
-        return [Row(check, check.node, encoded) for check, encoded in fragments.instance_checks(entry)]
+def health_service(datacenter: str, conditions: Conditions, topic: Topic) -> Listing:
+    def render(page: Page) -> bytes:
+        return encode_json([instance_record(each, datacenter) for each in page])
 
-    return Listing(Selection(topic, meta, FILTER_FIELDS_CHECK), rows)
+    return Listing(Selection(topic, conditions), render, _NODE_OF_INSTANCE)
 
 
-def state_checks(topic: Topic, meta: Pairs, *, is_known: bool) -> Listing:
+def service_checks(conditions: Conditions, topic: Topic) -> Listing:
+    def render(page: Page) -> bytes:
+        return encode_json([check_record(check) for each in page for check in each.checks])
+
+    return Listing(Selection(topic, conditions, Fields.CHECK), render, _NODE_OF_INSTANCE)
+
+
+def state_checks(conditions: Conditions, topic: Topic, *, is_known: bool) -> Listing:
     """The list for an unknown state is empty, but has the index of ``topic``."""
-    return Listing(Selection(topic, meta), partial(_row, fragments.check) if is_known else lambda _: ())
 
+    def render(page: Page) -> bytes:
+        return encode_json([check_record(check) for check in page] if is_known else [])
 
-def _row(render: Render, entry: Entry) -> tuple[Row]:
-    assert entry.value is not None
-    match value := entry.value:
-        case Check():
-            node = value.node
-        case ServiceInstance():
-            node = value.node.name
-        case Node():
-            node = value.name
-        case _:
-            node = ""
-    return (Row(value, node, render(entry)),)
+    return Listing(Selection(topic, conditions), render, attrgetter("node"))

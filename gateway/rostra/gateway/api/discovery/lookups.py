@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache, partial
-from typing import Final
+from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.conditions import Conditions
 from rostra.common.model.topics import ANY_CHECKS, NODE_ENTRY_KEY, NODES, SERVICES_WITH_INSTANCES, Entry, Topic, TopicKind, node_key
 from rostra.gateway.api.discovery import fragments, listings
 from rostra.gateway.api.discovery.fragments import Fragments
-from rostra.gateway.api.discovery.listings import Pairs
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.reads.lookup import Listing, Lookup, Match, Row, Views
 from rostra.views.view import View
+
+Pairs: TypeAlias = tuple[tuple[str, str], ...]
 
 _STATES: Final = frozenset(status.value for status in HealthStatus) | {"any"}
 
@@ -24,20 +26,18 @@ def _list(_views: Views, encoded: list[bytes]) -> bytes:
     return join_list(encoded)
 
 
-def _has_meta(node: Node, meta: Pairs) -> bool:
-    return not meta or all(node.meta.get(key) == value for key, value in meta)
-
-
 def nodes(render: Fragments, meta: Pairs = ()) -> Lookup:
     """``/v1/catalog/nodes``."""
+    conditions = Conditions.of(node_meta=meta)
 
     def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(render.node):
             assert isinstance(entry.value, Node)
-            yield Row(entry.value, entry.value.name, encoded) if _has_meta(entry.value, meta) else None
+            yield Row(entry.value, entry.value.name, encoded) if conditions.admits_node(entry.value) else None
 
     whole = None if meta else lambda views: join_list(views[0].fragments(render.node))
-    return Lookup((NODES,), ("nodes", meta), rows, _list, whole, nearness=True, listing=partial(listings.nodes, render.node, meta))
+    listing = partial(listings.nodes, render.datacenter, conditions)
+    return Lookup((NODES,), ("nodes", meta), rows, _list, whole, nearness=True, listing=listing)
 
 
 def _last_change_of_instance(views: Views) -> int:
@@ -70,11 +70,12 @@ def services_on(names: Sequence[str], meta: Pairs, text: str = "", match: Match 
     """
     topics = (SERVICES_WITH_INSTANCES, *(Topic(TopicKind.SERVICE, name) for name in names))
     known = frozenset(names)
+    conditions = Conditions.of(node_meta=meta)
 
     def rows(views: Views) -> Iterable[Row | None]:
         for name, view in zip(names, views[1:], strict=True):
             yield None
-            instances = [value for value in view.values() if isinstance(value, ServiceInstance) and _has_meta(value.node, meta)]
+            instances = [value for value in view.values() if isinstance(value, ServiceInstance) and conditions.admits(value)]
             instances = [instance for instance in instances if instance.service.name == name and (match is None or match(instance))]
             if instances:
                 tags = tuple(sorted({tag for instance in instances for tag in instance.service.tags}))
@@ -84,68 +85,60 @@ def services_on(names: Sequence[str], meta: Pairs, text: str = "", match: Match 
             if isinstance(value, ServiceSummary) and value.name not in known:
                 yield Row(value, "", fragments.summary(Entry("", 0, value)))
 
-    listing = partial(listings.services, meta, by_instances=True)
+    listing = partial(listings.services, conditions, by_instances=True)
     return Lookup(topics, ("services", meta, text), rows, _object, signal=_last_change_of_instance, listing=listing)
 
 
 def service(render: Fragments, name: str, tags: tuple[str, ...], meta: Pairs) -> Lookup:
     """``/v1/catalog/service/NAME``."""
-    return _instances("catalog", render.catalog_service, name, tags, meta, passing=False)
+    return _instances(render, name, tags, meta, with_checks=False, passing=False)
 
 
 def health_service(render: Fragments, name: str, tags: tuple[str, ...], meta: Pairs, *, passing: bool) -> Lookup:
     """``/v1/health/service/NAME``."""
-    return _instances("health", render.instance, name, tags, meta, passing=passing)
+    return _instances(render, name, tags, meta, with_checks=True, passing=passing)
 
 
-def _instances(kind: str, render: Callable[[Entry], bytes], name: str, tags: tuple[str, ...], meta: Pairs, *, passing: bool) -> Lookup:
+def _instances(render: Fragments, name: str, tags: tuple[str, ...], meta: Pairs, *, with_checks: bool, passing: bool) -> Lookup:
     topic = Topic(TopicKind.SERVICE, name)
     make = _of_any_service.__wrapped__ if tags or meta else _of_any_service  # these can be long, so they are not cached
-    lookup, listing_of = make(kind, render, tags, meta, passing)
+    lookup, listing_of = make(render, tags, meta, with_checks, passing)
     return replace(lookup, topics=(topic,), listing=partial(listing_of, topic))
 
 
 @lru_cache(maxsize=64)
 def _of_any_service(
-    kind: str, render: Callable[[Entry], bytes], tags: tuple[str, ...], meta: Pairs, passing: bool
+    renderers: Fragments, tags: tuple[str, ...], meta: Pairs, with_checks: bool, passing: bool
 ) -> tuple[Lookup, Callable[[Topic], Listing]]:
     """What the lookups of instances share. Closures for each name would be most of the objects that a first read leaves behind."""
-    wanted = frozenset(tag.lower() for tag in tags)
-
-    def listing_of(topic: Topic) -> Listing:
-        return listings.instances(render, topic, tags, meta, passing=passing, with_checks=kind == "health")
+    conditions = Conditions.of(tags, meta, passing_only=passing)
+    render = renderers.instance if with_checks else renderers.catalog_service
+    listing = listings.health_service if with_checks else listings.catalog_service
 
     def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(render):
             assert isinstance(entry.value, ServiceInstance)
-            found = entry.value
-            if (
-                wanted <= {tag.lower() for tag in found.service.tags}
-                and _has_meta(found.node, meta)
-                and not (passing and found.status is not HealthStatus.PASSING)
-            ):
-                yield Row(found, found.node.name, encoded)
-            else:
-                yield None
+            yield Row(entry.value, entry.value.node.name, encoded) if conditions.admits(entry.value) else None
 
-    narrowed = bool(wanted or meta or passing)
-    whole = None if narrowed else lambda views: join_list(views[0].fragments(render))
-    return Lookup((), (kind, wanted, meta, passing), rows, _list, whole, nearness=True), listing_of
+    whole = None if conditions else lambda views: join_list(views[0].fragments(render))
+    key = ("health" if with_checks else "catalog", conditions)
+    return Lookup((), key, rows, _list, whole, nearness=True), partial(listing, renderers.datacenter, conditions)
 
 
 def service_checks(name: str, meta: Pairs) -> Lookup:
     """``/v1/health/checks/NAME``: the checks of the service, without those of its nodes."""
+    conditions = Conditions.of(node_meta=meta)
 
     def rows(views: Views) -> Iterable[Row | None]:
         view = views[0]
         for entry, checks in view.rendered(fragments.instance_checks):
             assert isinstance(entry.value, ServiceInstance)
-            if _has_meta(entry.value.node, meta):
+            if conditions.admits(entry.value):
                 yield from (Row(check, check.node, encoded) for check, encoded in checks)
             yield None
 
     topic = Topic(TopicKind.SERVICE, name)
-    return Lookup((topic,), ("checks", meta), rows, _list, nearness=True, listing=partial(listings.service_checks, topic, meta))
+    return Lookup((topic,), ("checks", meta), rows, _list, nearness=True, listing=partial(listings.service_checks, conditions, topic))
 
 
 def state_checks(state: str, meta: Pairs) -> Lookup:
@@ -153,24 +146,25 @@ def state_checks(state: str, meta: Pairs) -> Lookup:
 
     The list of all checks also wakes when an instance changes: Fabio waits only for it, and then reads the catalog."""
     topic = Topic(TopicKind.CHECKS, state) if state in _STATES else ANY_CHECKS
+    conditions = Conditions.of(node_meta=meta)
 
     def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(fragments.check) if state in _STATES else ():
             assert isinstance(entry.value, Check)
-            is_listed = not meta or _is_on_node_with(views[1], entry.value.node, meta)
+            is_listed = not meta or _is_on_node_with(views[1], entry.value.node, conditions)
             yield Row(entry.value, entry.value.node, encoded) if is_listed else None
 
     whole = None if meta or state not in _STATES else lambda views: join_list(views[0].fragments(fragments.check))
-    listing = partial(listings.state_checks, topic, meta, is_known=state in _STATES)
+    listing = partial(listings.state_checks, conditions, topic, is_known=state in _STATES)
     lookup = Lookup((topic, NODES) if meta else (topic,), ("state", state, meta), rows, _list, whole, nearness=True, listing=listing)
     if topic != ANY_CHECKS:
         return lookup
     return replace(lookup, topics=(*lookup.topics, SERVICES_WITH_INSTANCES), signal=lambda views: _last_change_of_instance(views[-1:]))
 
 
-def _is_on_node_with(nodes_view: View, name: str, meta: Pairs) -> bool:
+def _is_on_node_with(nodes_view: View, name: str, conditions: Conditions) -> bool:
     entry = nodes_view.get(node_key(name))
-    return entry is not None and isinstance(entry.value, Node) and _has_meta(entry.value, meta)
+    return entry is not None and isinstance(entry.value, Node) and conditions.admits_node(entry.value)
 
 
 def node_checks(name: str) -> Lookup:

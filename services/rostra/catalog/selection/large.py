@@ -1,0 +1,146 @@
+"""Lists of any length for a single read, in pages and without a view (docs/design/gateway.md#large-lists)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from functools import partial
+from typing import Final
+
+from rostra.catalog.selection.selector import Selector
+from rostra.catalog.serving.key_reads import list_keys
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import DEFAULT_WAIT_S, FreshReads
+from rostra.catalog.store.topic_types import normalized
+from rostra.catalog.store.topic_walks import count_entries
+from rostra.catalog.store.visibility import sees_key
+from rostra.common.access.levels import Level, Resource
+from rostra.common.filters import schemas_of
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.key_answers import KeyPrefix, ListedKeys
+from rostra.common.model.keys import KeyValue, rule_name, rule_prefix
+from rostra.common.model.selections import ListedTopic, Page, Selection
+from rostra.common.model.topics import Topic
+from rostra.common.rpc.time_slices import TimeSlice, begin_request, in_slices
+from rostra.errors import Busy
+from rostra.v1 import common_pb2
+
+FEW: Final = 64
+"""A view of so many records costs little more than pages. A view is not needed for an outage, because this catalog is in the process."""
+PAUSE_S: Final = 50e-6
+"""The least time that a blocking query waits, for each record. Else one watcher of a busy catalog would take a whole core."""
+MAX_UNSENT: Final = 2_000_000
+"""Records of all lists that are being sent: up to 250 MB. Above it, a further list is refused."""
+
+
+class LargeReads:
+    """Answers ``ListTopic`` and ``ListKeyValues``, and implements ``NearLists`` for the gateway of this process."""
+
+    def __init__(self, parts: CatalogParts) -> None:
+        self._access = parts.access
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._schemas = schemas_of(parts.identity.datacenter)
+        self._capture = asyncio.Lock()
+        """Only one list at a time has copies of the tables."""
+        self._unsent = 0
+
+    def is_large(self, topic: Topic) -> bool:
+        return count_entries(self._driver.state.store, normalized(topic)) > FEW
+
+    def count_records(self, selection: Selection) -> int:
+        """How many records the conditions would be applied to. Raises ``BadRequest``."""
+        return Selector(selection, self._schemas).count_records(self._driver.state.store)
+
+    async def list(
+        self, selection: Selection, consistency: Consistency, timeout_s: float | None, *, wait_index: int = 0, wait_s: float = 0.0
+    ) -> ListedTopic:
+        selector = Selector(selection, self._schemas)
+        await self._reads.wait(consistency, timeout_s)
+        if wait_index:
+            await self._block(selector, consistency, timeout_s, wait_index, wait_s)
+        async with self._capture:
+            if self._unsent > MAX_UNSENT:
+                raise Busy("too many large lists are being sent", retry_after_s=1.0)
+            time_slice, caller = await begin_request(), await self._access.caller()
+            state, contact, sieve = self._driver.state, self._contact(consistency), selector.sieve(caller)
+            is_empty = not selector.count_records(state.store)
+            indexes, steps = selector.indexes(state, caller), selector.pages(state.store, sieve)
+            index, selected = await _highest(indexes, time_slice), deque[Page]()
+            for page in steps:
+                if page:
+                    selected.append(page)
+                if time_slice.is_over():
+                    await time_slice.next()
+        pages = self._hand_over(selected, time_slice)
+        await anext(pages)  # only a generator that has begun is cleaned up when it is dropped
+        return ListedTopic(index, contact, sieve.hides, is_empty, pages)
+
+    async def list_keys(
+        self, wanted: KeyPrefix, consistency: Consistency, timeout_s: float | None, *, after: bytes = b"", limit: int = 0
+    ) -> ListedKeys:
+        await self._reads.wait(consistency, timeout_s)
+        time_slice, caller = await begin_request(), await self._access.caller()
+        if self._access.key_list_policy:
+            caller.require(Resource.KEY, Level.LIST, rule_name(wanted.prefix))
+        sees_all = caller.permissions[Resource.KEY].allows_all(rule_prefix(wanted.prefix), Level.READ)
+        found = list_keys(
+            self._driver.state,
+            wanted.prefix,
+            names_only=wanted.names_only,
+            separator=wanted.separator,
+            after=after,
+            limit=limit,
+            sees=None if sees_all else partial(sees_key, caller),
+        )
+        return ListedKeys(found.index, self._contact(consistency), _key_pages(found.parts(), time_slice))
+
+    def _contact(self, consistency: Consistency) -> Contact:
+        meta = self._reads.meta(0, consistency)
+        return Contact(known_leader=meta.known_leader, last_contact_ms=meta.last_contact_ms)
+
+    async def _hand_over(self, pages: deque[Page], time_slice: TimeSlice) -> AsyncGenerator[Page, None]:
+        """Yields an empty page, then ``pages``. The time that the reader takes for a page counts for the slice."""
+        count = sum(map(len, pages))
+        self._unsent += count
+        try:
+            yield ()
+            while pages:
+                yield pages.popleft()
+                if time_slice.is_over():
+                    await time_slice.next()
+        finally:
+            self._unsent -= count
+
+    async def _block(self, selector: Selector, consistency: Consistency, timeout_s: float | None, index: int, wait_s: float) -> None:
+        """Returns when the list may differ from the one that the caller has, or the time is up."""
+
+        def last_change() -> int:
+            return max(1, *map(self._driver.state.topics.of, selector.topics))
+
+        clock = asyncio.get_running_loop().time
+        not_before = clock() + min(wait_s or DEFAULT_WAIT_S, PAUSE_S * selector.count_records(self._driver.state.store))
+        async with self._capture:
+            time_slice, caller = await begin_request(), await self._access.caller()
+            seen = last_change()
+            if await _highest(selector.indexes(self._driver.state, caller), time_slice) > index:
+                seen = index
+        level = common_pb2.Consistency.ValueType(consistency.value)
+        options = common_pb2.ReadOptions(consistency=level, wait_index=seen, wait_ms=round(wait_s * 1000))
+        await self._reads.wait_for_change(options, timeout_s, lambda: selector.topics, last_change)
+        await asyncio.sleep(not_before - clock())
+
+
+async def _highest(indexes: Iterator[int], time_slice: TimeSlice) -> int:
+    """At least 1, because 0 means "do not wait"."""
+    return max([index async for index in in_slices(indexes, time_slice)]) or 1
+
+
+async def _key_pages(parts: Iterator[Sequence[KeyValue]], time_slice: TimeSlice) -> AsyncGenerator[Sequence[KeyValue], None]:
+    """Leaves out empty pages, which would tell how many keys are hidden."""
+    for number, part in enumerate(parts):
+        if number and time_slice.is_over():
+            await time_slice.next()
+        if part:
+            yield part

@@ -1,0 +1,89 @@
+"""Cuts lists of records into pages, and puts pages into the order of a view. Pure."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain, islice
+from operator import attrgetter
+from typing import Any, Final, TypeVar
+
+from rostra.common.model.catalog import Check, Node, ServiceInstance, ServiceSummary
+
+PAGE_RECORDS: Final = 256
+"""Most records of a page. It takes about a millisecond to select and encode so many instances."""
+PAGE_BYTES: Final = 1024 * 1024
+"""A page is divided if its records may be larger. It takes a few milliseconds to encode so much."""
+RECORD_BYTES: Final = 256
+"""About what a record takes without the fields that can be long."""
+PAIR_BYTES: Final = 640
+"""The longest pair of metadata."""
+
+R = TypeVar("R")
+
+
+def cut(records: Iterable[R]) -> Iterator[list[R]]:
+    """Pages with the same records. Each is taken from ``records`` when it is requested."""
+    rest = iter(records)
+    while page := list(islice(rest, PAGE_RECORDS)):
+        yield page
+
+
+def in_order(pages: Iterable[list[R]], key: Callable[[R], Any]) -> Iterator[list[R]]:
+    """Sorts pages that are nearly in order. Yields an empty page for each step before the first result.
+
+    The tables are in order of folded names, and views in order of the names themselves. Most often, sorting each page is enough.
+    """
+    runs: list[list[list[R]]] = []
+    for page in pages:
+        if page:
+            page.sort(key=key)
+            if not runs or key(page[0]) < key(runs[-1][-1][-1]):
+                runs.append([])
+            runs[-1].append(page)
+        yield []
+    yield from runs[0] if len(runs) == 1 else cut(heapq.merge(*map(chain.from_iterable, runs), key=key))
+
+
+def bounded(page: list[R]) -> Iterator[list[R]]:
+    """The page, or its parts if it has too many bytes. A single record can have more."""
+    if len(page) > 1 and _SIZES[type(page[0])](page) > PAGE_BYTES:
+        yield from bounded(page[: len(page) // 2])
+        yield from bounded(page[len(page) // 2 :])
+    else:
+        yield page
+
+
+def _total(records: Iterable[Any], field: str) -> int:
+    return sum(map(len, map(attrgetter(field), records)))
+
+
+def _total_of_tags(records: Iterable[Any], field: str) -> int:
+    return sum(map(len, map(",".join, map(attrgetter(field), records))))
+
+
+def _size_of_nodes(page: Sequence[Node]) -> int:
+    return RECORD_BYTES * len(page) + PAIR_BYTES * _total(page, "meta")
+
+
+def _size_of_summaries(page: Sequence[ServiceSummary]) -> int:
+    return RECORD_BYTES * len(page) + _total_of_tags(page, "tags")
+
+
+def _size_of_checks(page: Sequence[Check]) -> int:
+    texts = sum([len(each.output) + len(each.notes) + len(each.definition.body) + len(",".join(each.service_tags)) for each in page])
+    return RECORD_BYTES * len(page) + texts
+
+
+def _size_of_instances(page: Sequence[ServiceInstance]) -> int:
+    pairs = _total(page, "node.meta") + _total(page, "service.meta")
+    checks = _size_of_checks(list(chain.from_iterable(map(attrgetter("checks"), page))))
+    return 2 * RECORD_BYTES * len(page) + PAIR_BYTES * pairs + _total(page, "service.proxy") + _total_of_tags(page, "service.tags") + checks
+
+
+_SIZES: Final[dict[type, Callable[[Any], int]]] = {
+    Node: _size_of_nodes,
+    ServiceSummary: _size_of_summaries,
+    Check: _size_of_checks,
+    ServiceInstance: _size_of_instances,
+}

@@ -1,0 +1,134 @@
+"""Selects the records of a list, a page in each step. Pure.
+
+The iterators begin with shallow copies of the tables, so they show the state at the time of the call that returns them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import chain, repeat
+from operator import attrgetter
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.selection.pages import bounded, cut, in_order
+from rostra.catalog.selection.sieve import Sieve
+from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.topic_types import ANY, normalized
+from rostra.catalog.store.topic_walks import STATES, capture_instances, count_entries
+from rostra.catalog.store.visibility import CATALOG, visible_set
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.filters import CHECK, SUMMARY, compile_filter
+from rostra.common.filters.selectors import Schemas
+from rostra.common.model.catalog import Check, HealthStatus, ServiceInstance, ServiceSummary
+from rostra.common.model.selections import Fields, Selection
+from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES_WITH_INSTANCES, Topic, TopicKind
+from rostra.errors import BadRequest
+
+_ORDER_OF_CHECKS: Final = attrgetter("node", "check_id")
+_ORDER_OF_INSTANCES: Final = attrgetter("node.name", "service.id")
+
+
+class Selector:
+    """One selection, checked and compiled. Raises ``BadRequest``."""
+
+    def __init__(self, selection: Selection, schemas: Schemas) -> None:
+        self._selection = selection
+        self._topic = topic = normalized(selection.topic)
+        schema = {
+            (TopicKind.NODES, Fields.OWN): schemas.node,
+            (TopicKind.CHECKS, Fields.OWN): CHECK,
+            (TopicKind.SERVICES, Fields.OWN): SUMMARY,
+            (TopicKind.SERVICES, Fields.CATALOG_SERVICE): schemas.catalog_service,
+            (TopicKind.SERVICE, Fields.OWN): schemas.instance,
+            (TopicKind.SERVICE, Fields.CATALOG_SERVICE): schemas.catalog_service,
+            (TopicKind.SERVICE, Fields.CHECK): CHECK,
+        }.get((topic.kind, selection.fields))
+        if schema is None:
+            raise BadRequest("topic.kind cannot be listed with these fields", field="topic.kind")
+        self._match = compile_filter(selection.filter, schema) if selection.filter else None
+        self._is_by_instances = topic.kind is TopicKind.SERVICES and selection.fields is Fields.CATALOG_SERVICE
+        self._joins_nodes = topic.kind is TopicKind.CHECKS and bool(selection.conditions.node_meta)
+
+    @property
+    def topics(self) -> tuple[Topic, ...]:
+        """The list changes only with one of these. The list of all checks is also a signal for changes of instances."""
+        if self._is_by_instances:
+            return SERVICES_WITH_INSTANCES, NODES
+        topics = (self._topic, NODES) if self._joins_nodes else (self._topic,)
+        return (*topics, SERVICES_WITH_INSTANCES) if self._topic == ANY_CHECKS else topics
+
+    def count_records(self, store: Store) -> int:
+        """How many records the conditions are applied to."""
+        return len(store.services) if self._is_by_instances else count_entries(store, self._topic)
+
+    def indexes(self, state: CatalogState, caller: Caller) -> Iterator[int]:
+        """The indexes of the views that would give the same list."""
+        if not self._is_by_instances:
+            return iter([state.topics.of(topic) for topic in self.topics])
+        changed, names = state.topics.capture()[0], list(state.store.name_uses)
+        of_services = (
+            changed.get(Topic(TopicKind.SERVICE, fold(name)), 0) if caller.allows(Resource.SERVICE, Level.READ, name) else 0
+            for name in names
+        )
+        return chain([state.topics.of(SERVICES_WITH_INSTANCES)], of_services)
+
+    def sieve(self, caller: Caller) -> Sieve:
+        """The rules of this selection for a caller."""
+        limited = caller if visible_set(caller, CATALOG) else None
+        return Sieve(limited, self._selection.conditions, self._match, wan_addresses=self._selection.wan_addresses)
+
+    def pages(self, store: Store, sieve: Sieve) -> Iterator[list[Any]]:
+        """The records that pass the sieve, in the order of a view. A step without a result yields an empty page."""
+        pages: Iterable[list[Any]]
+        match self._topic.kind:
+            case TopicKind.NODES:
+                pages = map(sieve.nodes, cut(replace(node, coordinate=None) if node.coordinate else node for node in store.nodes.frozen()))
+            case TopicKind.CHECKS:
+                pages = in_order(self._checks(store, sieve), _ORDER_OF_CHECKS)
+            case TopicKind.SERVICE:
+                pages = in_order(self._instances(store, sieve), _ORDER_OF_INSTANCES)
+            case _ if self._is_by_instances:
+                nodes = store.nodes.frozen()
+                instances = (ServiceInstance(nodes[key[0]], service, ()) for key, service in store.services.capture())
+                pages = in_order(_summed_up(map(sieve.instances, cut(instances))), attrgetter("name"))
+            case _:
+                pages = map(sieve.summaries, cut(store.capture_summaries()))
+        return chain.from_iterable(map(bounded, pages))
+
+    def _checks(self, store: Store, sieve: Sieve) -> Iterator[list[Check]]:
+        name = self._topic.name
+        checks = store.capture_checks(STATES.get(name)) if name == ANY or name in STATES else iter(())
+        if not self._joins_nodes:
+            return map(sieve.checks, cut(checks), repeat(store.node))
+        nodes = store.nodes.frozen()
+
+        def look_at_nodes() -> Iterator[list[Check]]:
+            """Views would read the nodes too, and report that some are hidden."""
+            for page in cut(nodes):
+                sieve.visible_nodes(page)
+                yield []
+
+        return chain(look_at_nodes(), map(sieve.checks, cut(checks), repeat(nodes.__getitem__)))
+
+    def _instances(self, store: Store, sieve: Sieve) -> Iterator[list[ServiceInstance]]:
+        selection = self._selection
+        needs_all = selection.conditions.worst is not HealthStatus.CRITICAL
+        with_checks, with_node_checks = needs_all or selection.with_checks, needs_all or selection.fields is not Fields.CHECK
+        _, instances = capture_instances(store, self._topic.name, with_checks=with_checks, with_node_checks=with_node_checks)
+        return map(sieve.own_checks if selection.fields is Fields.CHECK else sieve.instances, cut(instances))
+
+
+def _summed_up(pages: Iterable[list[ServiceInstance]]) -> Iterator[list[ServiceSummary]]:
+    """The summaries of these instances, in any order."""
+    tags, counts = dict[str, dict[str, None]](), dict[str, int]()  # unlike sets, dicts of strings are no work for the garbage collector
+    for page in pages:
+        for instance in page:
+            name = instance.service.name
+            tags.setdefault(name, {}).update(dict.fromkeys(instance.service.tags))
+            counts[name] = counts.get(name, 0) + 1
+        yield []
+    yield from cut(ServiceSummary(name, tuple(sorted(tags.pop(name))), count) for name, count in counts.items())

@@ -1,0 +1,83 @@
+"""Applies rights, conditions and a filter to a page of records, in this order. Pure.
+
+The rights come first, or a filter could tell what hidden records have.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from rostra.catalog.store.store import fold
+from rostra.catalog.store.visibility import sees_check, sees_node, sees_service
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.filters import Predicate
+from rostra.common.model.catalog import Check, Node, ServiceInstance, ServiceSummary
+from rostra.common.model.conditions import Conditions
+from rostra.common.model.wan_addresses import wan_instance, wan_node
+
+R = TypeVar("R")
+
+
+class Sieve:
+    """The rules of one read. ``caller`` is None if it may see everything. Each method returns the records of a page that pass."""
+
+    def __init__(self, caller: Caller | None, conditions: Conditions, match: Predicate | None, *, wan_addresses: bool = False) -> None:
+        self._caller = caller
+        self._conditions = conditions
+        self._match = match
+        self._wan_addresses = wan_addresses
+        self.hides = False
+        """Whether a page had a record that the caller may not see."""
+
+    def nodes(self, page: list[Node]) -> list[Node]:
+        page = self.visible_nodes(page)
+        if self._conditions:
+            page = [*filter(self._conditions.admits_node, page)]
+        return self._matching([*map(wan_node, page)] if self._wan_addresses else page)
+
+    def visible_nodes(self, page: list[Node]) -> list[Node]:
+        """Applies only the rights."""
+        return self._visible(page, lambda caller, node: sees_node(caller, node.name))
+
+    def summaries(self, page: list[ServiceSummary]) -> list[ServiceSummary]:
+        return self._matching(self._visible(page, lambda caller, each: caller.allows(Resource.SERVICE, Level.READ, each.name)))
+
+    def instances(self, page: list[ServiceInstance]) -> list[ServiceInstance]:
+        return self._matching(self._admitted(page))
+
+    def own_checks(self, page: list[ServiceInstance]) -> list[ServiceInstance]:
+        """Applies the filter to the checks of each instance, without those of its node. Instances with none are left out."""
+        match, found = self._match, []
+        for each in self._admitted(page):
+            if checks := [check for check in each.checks if check.service_id and (match is None or match(check))]:
+                found.append(each if len(checks) == len(each.checks) else replace(each, checks=tuple(checks)))
+        return found
+
+    def checks(self, page: list[Check], node_of: Callable[[str], Node | None]) -> list[Check]:
+        """``node_of`` finds a node by its folded name. It is called only for conditions on nodes."""
+        page = self._visible(page, sees_check)
+        if self._conditions.node_meta:
+            admits = self._conditions.admits_node
+            page = [check for check in page if (node := node_of(fold(check.node))) is not None and admits(node)]
+        return self._matching(page)
+
+    def _admitted(self, page: list[ServiceInstance]) -> list[ServiceInstance]:
+        page = self._visible(page, lambda caller, each: sees_service(caller, each.node.name, each.service.name))
+        if self._conditions:
+            page = [*filter(self._conditions.admits, page)]
+        return [*map(wan_instance, page)] if self._wan_addresses else page
+
+    def _visible(self, page: list[R], sees: Callable[[Caller, R], bool]) -> list[R]:
+        if self._caller is None:
+            return page
+        visible = [*filter(partial(sees, self._caller), page)]
+        self.hides |= len(visible) < len(page)
+        return visible
+
+    def _matching(self, page: list[R]) -> list[R]:
+        return page if self._match is None else [*filter(self._match, page)]
