@@ -28,6 +28,7 @@ if TYPE_CHECKING:  # a process without views does not import them
     from rostra.common.model.consensus import NearLog
     from rostra.common.model.identity import Identity
     from rostra.common.model.key_answers import NearKeys
+    from rostra.common.model.selections import NearLists
     from rostra.consensus.service.engine import Engine
     from rostra.views.hub import Hub
     from rostra.views.reader import CatalogWriter, NearTopics
@@ -73,6 +74,7 @@ class Assembly(Struct):
     """None if this process belongs to a node."""
     catalog_writer: CatalogWriter | None = None
     catalog_topics: NearTopics | None = None
+    catalog_lists: NearLists | None = None
     catalog_keys: NearKeys | None = None
     is_catalog_closed: Callable[[], bool] = lambda: False
     """Whether the catalog in this process refuses everything, because it lacks the ``acl`` block."""

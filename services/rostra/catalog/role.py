@@ -253,6 +253,7 @@ class CatalogRole:
         parts = self._parts
         self.near_keys = SmallReads(parts)
         self.stream_servicer = CatalogStreamServicer(parts)
+        self.near_lists = self.stream_servicer.lists.large_reads
         self.console_servicer = ConsoleServicer(parts, lambda: self.members.members)
         self.session_expiry = SessionExpiry(parts, self._settings.session_ttl_multiplier)
         self.sessions_servicer = SessionServicer(parts, self.session_expiry, self.members, min_ttl_s=self._settings.session_ttl_min_s)

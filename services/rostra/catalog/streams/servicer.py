@@ -84,7 +84,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._writes = StreamWrites(parts)
         self._leadership = parts.leadership
         self._datacenters = parts.datacenters
-        self._lists = TopicLists(parts)
+        self.lists = TopicLists(parts)
         self._older = OlderWatchers(parts)
         self.questions = Questions(parts)
         self._watches: set[Watcher] = set()
@@ -231,7 +231,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         return await check_members(self._parts, request.claims, CONFIRM_S)
 
     def ListTopic(self, request: catalog_stream_pb2.ListTopicRequest, context: Any) -> AsyncIterator[catalog_stream_pb2.ListTopicResponse]:
-        return self._lists.ListTopic(request, context)
+        return self.lists.ListTopic(request, context)
 
     def _tell_progress(self, opening: catalog_stream_pb2.WriteRequest, message: catalog_stream_pb2.WriteResults) -> None:
         """Tells the writer when its views show these writes: with the results if its Watch stream is quiet, otherwise on that stream."""
