@@ -6,18 +6,24 @@
     ├── BadRequest            the input is invalid; ``field`` names the place; nothing was changed
     │   └── ConfigError       invalid flags, keys or files: all problems, not only the first
     ├── PermissionDenied      the token of the request is unknown, or lacks the right
+    │   └── UnknownToken      the token does not exist, or has expired
     ├── NotFound              the named thing does not exist
+    │   └── NoTtl             the check exists, but has no TTL
     ├── Conflict              the request contradicts the present state (a name taken, a store of another cluster)
     ├── Busy                  a bounded queue is full: try again after ``retry_after_s``
+    │   ├── NoRoomForView     a view would exceed ``limits.max_view_bytes``
+    │   └── RateLimited       a limit of requests is exceeded, and no other server can take the request
     ├── Unavailable           no answer here or now; another server or a later attempt may succeed
     │   ├── NotLeader         this server is not the leader; ``leader`` names it, if known
     │   ├── NoLeader          no leader was found within the hold time; nothing was done
     │   │   └── NotServed     the same for another cause than that there is none, which the text names
+    │   │       └── ViewLate  a view is large, and has not caught up in time
     │   ├── NotConnected      no connection to ``where`` could be made; nothing was sent
     │   ├── NoServers         no server is known; ``tried`` lists the addresses
     │   ├── NoPath            no server of the datacenter can be reached from here
     │   ├── AddressTaken      another process already listens on the address
     │   ├── NotReady          this role is starting, stopping, or has not caught up yet
+    │   │   └── ViewLoading   a view is large, and has not arrived in time
     │   ├── Refused           the log takes no writes until an operator acts; nothing was done
     │   └── UnknownOutcome    a write was sent, but its outcome was not known in time
     ├── Resync                a stream cannot resume: take a new snapshot
@@ -36,6 +42,12 @@ from rostra.hidden import without_credentials
 
 FOR_CLIENTS = "rpc error getting client: "
 """The beginning of some errors, which only clients of Consul need."""
+UNKNOWN_TOKEN = "ACL not found"  # noqa: S105 (an error text)
+VIEW_LIMIT = "limits.max_view_bytes"
+"""The setting that ``NoRoomForView`` names."""
+TRY_LATER = "rate limit exceeded at this server (limits.request_limits): try again later"
+NO_TTL = "does not have associated TTL"
+STILL_RECEIVING = "this agent is still receiving the answer from its server: it is large, or changes too fast"
 
 
 class RostraError(Exception):
@@ -66,8 +78,19 @@ class PermissionDenied(RostraError):
     texts."""
 
 
+class UnknownToken(PermissionDenied):
+    """The token of the request does not exist, or has expired."""
+
+    def __init__(self, message: str = UNKNOWN_TOKEN) -> None:
+        super().__init__(message)
+
+
 class NotFound(RostraError):
     """The thing that the caller named does not exist."""
+
+
+class NoTtl(NotFound):
+    """The check exists, but has no TTL. The text ends with ``NO_TTL``."""
 
 
 class Conflict(RostraError):
@@ -84,6 +107,14 @@ class Busy(RostraError):
     def __init__(self, message: str, *, retry_after_s: float = 0.1) -> None:
         super().__init__(message)
         self.retry_after_s = retry_after_s
+
+
+class NoRoomForView(Busy):
+    """A view would exceed the limit in bytes. The text names ``VIEW_LIMIT``."""
+
+
+class RateLimited(Busy):
+    """A limit of requests is exceeded, and no other server can take the request. The text is ``TRY_LATER``."""
 
 
 class Unavailable(RostraError):
@@ -112,6 +143,13 @@ class NotServed(NoLeader):
 
     def __init__(self, cause: str) -> None:
         super().__init__(f"{FOR_CLIENTS}{cause}")
+
+
+class ViewLate(NotServed):
+    """A view is still being received, so it has not caught up in time."""
+
+    def __init__(self) -> None:
+        super().__init__(STILL_RECEIVING)
 
 
 class NotConnected(Unavailable):
@@ -144,6 +182,13 @@ class AddressTaken(Unavailable):
 
 class NotReady(Unavailable):
     """The role is starting, stopping, or has not caught up yet."""
+
+
+class ViewLoading(NotReady):
+    """A view is still being received for the first time."""
+
+    def __init__(self) -> None:
+        super().__init__(STILL_RECEIVING)
 
 
 class Refused(Unavailable):

@@ -19,7 +19,7 @@ from rostra.common.model.catalog import Check, HealthStatus, Node, Service, main
 from rostra.common.model.proxies import with_upstream_types
 from rostra.common.model.rules import check_service_and_checks
 from rostra.common.model.topics import SEPARATOR, node_check_key, node_service_key
-from rostra.errors import BadRequest, Conflict, NotFound
+from rostra.errors import NO_TTL, BadRequest, Conflict, NotFound, NoTtl
 from rostra.local.checks.alias import alias_outcome
 from rostra.local.records import EXTERNAL_SOURCE, MANY, STATED, CheckState, Origin, Registered, ServiceState, after_run, with_status
 from rostra.local.rules import check_size, name_checks, refuse_reserved_ids, validated, with_tagged_addresses
@@ -361,7 +361,7 @@ class LocalState:
         if record is None:
             raise NotFound(f'Unknown check ID "{check_id}"')
         if not record.check.definition.ttl_s:
-            raise NotFound(f'CheckID "{check_id}" does not have associated TTL')
+            raise NoTtl(f'CheckID "{check_id}" {NO_TTL}')
         limit, size = self.output_max_size(record.check), len(output.encode())
         if size > limit:
             output = f"{output.encode()[:limit].decode(errors='ignore')} ... (captured {limit} of {size} bytes)"

@@ -10,8 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from rostra.common.access.caller import UNKNOWN_TOKEN
-from rostra.errors import PermissionDenied, RostraError
+from rostra.errors import PermissionDenied, RostraError, UnknownToken
 
 
 class OwnTokens(Protocol):
@@ -39,7 +38,7 @@ class Credentials:
         """Returns what to try next, or None if the refusal is final."""
         if len(self.secrets) == 1 or not isinstance(refusal, PermissionDenied):
             return None
-        if self.is_bound and UNKNOWN_TOKEN not in str(refusal):
+        if self.is_bound and not isinstance(refusal, UnknownToken):
             return None
         return Credentials(self.secrets[1:])
 

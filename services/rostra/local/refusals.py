@@ -9,10 +9,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service
 from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import node_check_key, node_service_key
+from rostra.errors import UNKNOWN_TOKEN
 from rostra.local.core import LocalState
 from rostra.local.spellings import catalog_key
 

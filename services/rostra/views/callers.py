@@ -14,7 +14,7 @@ from typing import Final, Protocol, TypeVar
 
 from msgspec.structs import replace
 
-from rostra.common.access.caller import UNKNOWN_TOKEN, Caller, JointCaller, ReportingCaller, unrestricted
+from rostra.common.access.caller import Caller, JointCaller, ReportingCaller, unrestricted
 from rostra.common.access.grants import Grants
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
@@ -22,7 +22,7 @@ from rostra.common.access.rules import Rule
 from rostra.common.model.access import ANONYMOUS_TOKEN, TokenGrants, digest
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import TOKEN
-from rostra.errors import BadRequest, NotServed, PermissionDenied, Timeout, Unavailable
+from rostra.errors import BadRequest, NotServed, PermissionDenied, Timeout, Unavailable, UnknownToken
 from rostra.views.subscriptions.subscription import EVERYTHING
 
 T = TypeVar("T")
@@ -114,7 +114,7 @@ class RecoveryRights(Rights):
         self.unanswered_ns = 0
 
     def see(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
-        raise TokenUnchecked if self.unanswered_ns else PermissionDenied(UNKNOWN_TOKEN)
+        raise TokenUnchecked if self.unanswered_ns else UnknownToken()
 
     def added_to(self, caller: Caller, visible: Mapping[TopicKind, str]) -> Rights:
         """The rights of a token of the catalog that has the same secret. It sees only its own topics."""
@@ -240,7 +240,7 @@ class Callers:
                 return rights
             is_answered = False
         except (PermissionDenied, Unavailable, Timeout) as error:
-            is_answered = str(error) == UNKNOWN_TOKEN
+            is_answered = isinstance(error, UnknownToken)
         alone.unanswered_ns = 0 if is_answered else self._clock_ns()
         return alone if alone.is_current else await self.rights(secret)
 
@@ -267,7 +267,7 @@ class Callers:
             if grants is None or 0 < grants.token.expiration_time_ns <= self._clock_ns():
                 self._forget(secret)
                 self._tokens.release(secret)
-                raise PermissionDenied(UNKNOWN_TOKEN)
+                raise UnknownToken()
             await self._keep(secret, grants)
         return found
 

@@ -51,7 +51,7 @@ from rostra.common.rpc.timeouts import timeout_in_steps
 from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.telemetry.refusals import Refusals
 from rostra.common.tracing.steps import NO_STEP, STEP
-from rostra.errors import Busy, NoLeader, NotReady, NotServed, RostraError
+from rostra.errors import Busy, NoLeader, NotReady, RostraError, ViewLate, ViewLoading
 from rostra.views.agreement import Agreement
 from rostra.views.barriers import Barrier
 from rostra.views.callers import Callers, DownPolicy
@@ -76,7 +76,6 @@ RECALL_S: Final = (1.5, 0.5)
 """After this time it takes a kept answer, if the other servers were tried: with a server, which may be busy, and since its loss."""
 MAX_IN_LINE_S: Final = 60.0
 """How much longer than the hold time a read of keys or sessions may wait behind the subscriptions of others."""
-STILL_RECEIVING: Final = "this agent is still receiving the answer from its server: it is large, or changes too fast"
 
 CATCH_UP_S: Final = 1.0
 """How long an applied write waits until the views of this process show it. A busy machine needs a part of this time; views without a server
@@ -490,7 +489,7 @@ class Hub:
                     await self._live([topic for topic in topics if not self._source(topic).loaded], pins)
             except TimeoutError:
                 if any(source.parts is not None and not source.loaded for source in pins):
-                    raise NotReady(STILL_RECEIVING) from None
+                    raise ViewLoading from None
         return await self.wait(topics, lambda _: True, timeout_s=max(0.0, deadline - self._loop.time()))
 
     def _hold(self, topics: Sequence[Topic], deadline: float) -> Limit:
@@ -540,7 +539,7 @@ class Hub:
                             return reading
             except TimeoutError:
                 if self._watch_driver.contact.known_leader and any(source.parts is not None for source in pins):
-                    raise NotServed(STILL_RECEIVING) from None
+                    raise ViewLate from None
                 raise self._watch_driver.no_leader_error() from None
 
     async def _ask(self, name: Topic, barrier: Barrier | None, pins: Pins, question: Question | None) -> Reading | None:

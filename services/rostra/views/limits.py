@@ -6,8 +6,6 @@ from typing import Final
 
 from msgspec import Struct
 
-VIEW_LIMIT: Final = "limits.max_view_bytes"
-"""The setting for ``HubLimits.view_bytes``, which refusals name."""
 REFUSED_S: Final = 10.0
 """How long a topic is refused after there was no room for it, so that it is not fetched again for each request."""
 

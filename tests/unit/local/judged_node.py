@@ -13,7 +13,7 @@ from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, 
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Contact
 from rostra.common.rpc.caller import TOKEN
-from rostra.errors import NoLeader, PermissionDenied, UnknownOutcome
+from rostra.errors import NoLeader, UnknownOutcome, UnknownToken
 from rostra.local.core import LocalState
 from rostra.local.push import Push
 from rostra.local.tags.file import TagFile
@@ -57,7 +57,7 @@ class Servers:
         if not self.is_reachable:
             raise NoLeader
         if TOKEN.get() not in self.rules:
-            raise PermissionDenied("ACL not found")
+            raise UnknownToken()
         return caller(self.rules[TOKEN.get()])
 
     async def read(self, topics, consistency):

@@ -15,7 +15,7 @@ from rostra.common.model.catalog import Check, CheckDefinition, Deregistration, 
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.caller import TOKEN, acting_for
-from rostra.errors import BadRequest, NotFound, PermissionDenied
+from rostra.errors import BadRequest, NotFound, PermissionDenied, UnknownToken
 from rostra.local import push, refusals
 from rostra.local.core import Definitions, LocalState
 from rostra.local.definitions import definitions_from
@@ -57,7 +57,7 @@ class GuardedCluster(Cluster):
     async def read(self, *arguments: Any, **options: Any) -> Any:
         self.readers.add(TOKEN.get())
         if TOKEN.get() not in self.rights:
-            raise PermissionDenied("ACL not found")
+            raise UnknownToken()
         return await super().read(*arguments, **options)
 
     async def write(self, command: Command, **_: object) -> int:
@@ -66,7 +66,7 @@ class GuardedCluster(Cluster):
         names = [self._name(each) for each in (command.commands if isinstance(command, CommandGroup) else (command,))]
         self.log.append((token, names))
         if token and token not in self.rights:
-            raise PermissionDenied("ACL not found")
+            raise UnknownToken()
         for name in names:
             if not self.rights.get(token, set()) & {ALL, name}:
                 raise PermissionDenied(f"Permission denied: token with AccessorID 'id of {token}' lacks permission 'service:write'")

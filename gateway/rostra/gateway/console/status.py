@@ -10,7 +10,6 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.consistency import Consistency
@@ -21,7 +20,7 @@ from rostra.common.model.servers import is_server
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import LAN
 from rostra.common.role_clients.secrets import RecoveryMark
-from rostra.errors import PermissionDenied, RostraError, Unavailable, Unsupported
+from rostra.errors import PermissionDenied, RostraError, Unavailable, UnknownToken, Unsupported
 from rostra.gateway.api.base.rights import UNCHECKED
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console import verdicts
@@ -221,7 +220,7 @@ async def _own_token(callers: Callers, secret: str) -> OwnToken:
     try:
         rights = await callers.rights(secret)
     except PermissionDenied as error:
-        if str(error) != UNKNOWN_TOKEN:
+        if not isinstance(error, UnknownToken):
             raise
         return OwnToken(bool(secret), None)
     if rights is EVERYBODY:  # by down_policy

@@ -9,9 +9,8 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
-from rostra.common.rpc.rates import TRY_LATER
 from rostra.common.rpc.status import http_status
-from rostra.errors import Busy, RostraError
+from rostra.errors import Busy, RateLimited, RostraError
 
 Header: TypeAlias = tuple[bytes, bytes]
 
@@ -83,7 +82,7 @@ def error_answer(error: RostraError) -> Answer:
         case HttpError():
             return text_answer(error.status, str(error), error.headers)
         case Busy():
-            status = 503 if str(error) == TRY_LATER else http_status(error)
+            status = 503 if isinstance(error, RateLimited) else http_status(error)
             return text_answer(status, str(error), ((b"Retry-After", str(max(1, round(error.retry_after_s))).encode()),))
         case _:
             return text_answer(http_status(error), str(error))

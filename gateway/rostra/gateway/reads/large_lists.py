@@ -15,14 +15,12 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.selections import ListedTopic
 from rostra.common.model.topics import Topic
 from rostra.common.rpc.time_slices import begin_request
-from rostra.errors import NotReady, RostraError
+from rostra.errors import NoRoomForView, NotReady, RostraError, ViewLate, ViewLoading
 from rostra.gateway.http.answer import JSON, VARY, Answer, Header, StreamedAnswer, json_answer
 from rostra.gateway.http.compression import GZIP, compressed_stream
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.reads.lookup import Listing, Row, Views
 from rostra.gateway.reads.read import Read
-from rostra.views.hub import STILL_RECEIVING
-from rostra.views.limits import VIEW_LIMIT
 
 PIECE_BYTES: Final = 64 * 1024
 """A piece, which is sent in one call, ends with the rows that reach this size."""
@@ -65,7 +63,7 @@ class FirstReads:
 def is_for_size(error: RostraError, consistency: Consistency, contact: Contact) -> bool:
     """Whether views may have failed only because they are large: there is no room for them, or they did not arrive in time."""
     is_late = isinstance(error, NotReady) and consistency is Consistency.STALE and contact.is_sound
-    return is_late or VIEW_LIMIT in str(error) or STILL_RECEIVING in str(error)
+    return is_late or isinstance(error, NoRoomForView | ViewLoading | ViewLate)
 
 
 def is_indented_in_parts(read: Read) -> bool:

@@ -30,7 +30,7 @@ from rostra.common.model.access import (
     digest,
 )
 from rostra.common.model.access_rules import MAX_TTL_S, MIN_TTL_S, check_lookup, is_uuid, known_variables, method_variables, variables_in
-from rostra.errors import BadRequest, NotFound, PermissionDenied
+from rostra.errors import BadRequest, NotFound, UnknownToken
 from rostra.hidden import HIDDEN
 
 T = TypeVar("T", Role, Token)
@@ -76,7 +76,7 @@ class AccessWriter:
         check_accessor(accessor_id)
         token = self._tables.tokens.get(accessor_id.lower())
         if token is None:
-            raise PermissionDenied("ACL not found")
+            raise UnknownToken()
         if token.auth_method:
             raise BadRequest("Cannot clone a token created from an auth method", field="AuthMethod")
         policies = tuple(link for link in token.policies if link.id in self._tables.policies)

@@ -36,7 +36,7 @@ from rostra.common.model.access import (
     digest,
 )
 from rostra.common.model.admission import Heritage, SecretDates
-from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
+from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, UnknownToken
 
 R = TypeVar("R", Policy, Role, Token, AuthMethod, BindingRule, Bootstrap, Secrets)
 
@@ -189,7 +189,7 @@ def note_member(store: Store, moment: Moment, command: NoteMember) -> None:
     """Records the report of a node that has not been removed meanwhile."""
     token = store.access.tokens.get(command.accessor_id)
     if token is None or token.create_index != command.create_index:
-        raise PermissionDenied("ACL not found")
+        raise UnknownToken()
     noted = replace(token, membership=replace(command.membership, seen_ns=moment.time_ns))
     store.access.tokens.set(command.accessor_id, _at(moment, noted, token))
 
@@ -252,7 +252,7 @@ def _new_token(store: Store, token: Token) -> Token:
         if value.lower() in tokens or tokens.find(digest(value)) is not None:
             raise Conflict(f"Invalid Token: {name} is already in use")
     if token.auth_method and token.auth_method.lower() not in store.access.auth_methods:
-        raise PermissionDenied("ACL not found")
+        raise UnknownToken()
     return token
 
 

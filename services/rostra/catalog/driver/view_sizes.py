@@ -12,8 +12,8 @@ from rostra.catalog.store.topic_walks import STATES, count_entries, is_large
 from rostra.catalog.store.visibility import shows
 from rostra.common.access.caller import Caller
 from rostra.common.model.topics import Entry, Topic, TopicKind, node_key, weight
-from rostra.errors import Busy
-from rostra.views.limits import REFUSED_S, VIEW_LIMIT
+from rostra.errors import VIEW_LIMIT, NoRoomForView
+from rostra.views.limits import REFUSED_S
 
 SAMPLE: Final = 32
 """Entries that stand for a topic."""
@@ -24,7 +24,8 @@ T = TypeVar("T")
 def check_view_fits(store: Store, topic: Topic, caller: Caller | None, max_bytes: int) -> None:
     """Raises ``Busy`` if the view would need more than ``max_bytes``; 0: no limit."""
     if max_bytes and estimate_view_bytes(store, normalized(topic), caller) > max_bytes:
-        raise Busy(f"a copy of this part of the catalog needs more than {max_bytes} bytes ({VIEW_LIMIT})", retry_after_s=REFUSED_S)
+        text = f"a copy of this part of the catalog needs more than {max_bytes} bytes ({VIEW_LIMIT})"
+        raise NoRoomForView(text, retry_after_s=REFUSED_S)
 
 
 def estimate_view_bytes(store: Store, topic: Topic, caller: Caller | None) -> int:

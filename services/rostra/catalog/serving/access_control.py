@@ -16,7 +16,7 @@ from rostra.catalog.core.state import CatalogState
 from rostra.catalog.serving.access_reads import ResolvedToken, expanded, linked_ids, resolve, resolve_digest
 from rostra.catalog.store.access_tables import changed_key
 from rostra.catalog.store.visibility import CATALOG, KEYS, SESSIONS, visible_set
-from rostra.common.access.caller import UNKNOWN_TOKEN, Caller, ReportingCaller, unrestricted
+from rostra.common.access.caller import Caller, ReportingCaller, unrestricted
 from rostra.common.access.grants import Grants
 from rostra.common.access.levels import Level
 from rostra.common.access.modes import AccessMode
@@ -26,7 +26,7 @@ from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, Token,
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.telemetry.refusals import Refusals
-from rostra.errors import NotReady, NotServed, PermissionDenied
+from rostra.errors import UNKNOWN_TOKEN, NotReady, NotServed, UnknownToken
 
 log = logging.getLogger("rostra.access")
 
@@ -126,7 +126,7 @@ class AccessControl:
                 return found
         if self._reports and (stranger := self._caller_of(self._stranger())) is not None:
             return stranger
-        raise PermissionDenied(UNKNOWN_TOKEN)
+        raise UnknownToken()
 
     def caller_now(self, secret: str) -> Caller | None:
         """``caller`` without waiting. None if the token is unknown, or if one of its policies has to be read first."""

@@ -38,7 +38,7 @@ from rostra.catalog.streams.topic_lists import TopicLists
 from rostra.catalog.streams.watch_stream import SendPart
 from rostra.catalog.streams.watcher import Watcher
 from rostra.catalog.streams.writes import StreamWrites
-from rostra.common.access.caller import UNKNOWN_TOKEN, Caller
+from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_SECRET, digest
 from rostra.common.model.consistency import Consistency, Contact
@@ -51,7 +51,7 @@ from rostra.common.rpc.caller import SENDER, TOKEN
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.time_slices import TimeSlice, TurnLimit, in_slices
-from rostra.errors import BadRequest, Busy, NotReady, NotServed, PermissionDenied, Resync, RostraError
+from rostra.errors import BadRequest, Busy, NotReady, NotServed, PermissionDenied, Resync, RostraError, UnknownToken
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
@@ -374,7 +374,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             check_datacenter(request.datacenter, self._identity.datacenter)
             topic = topic_of(request.topic)
             if topic.kind is TopicKind.ACCESS and topic.name and topic != token_topic(digest(secret)):
-                raise PermissionDenied(UNKNOWN_TOKEN)
+                raise UnknownToken()
         except RostraError as error:
             watch.session.refuse(request.subscription, error)
             return
@@ -456,7 +456,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         for number, topic in watch.with_token(secret):
             try:
                 if caller is None:
-                    raise PermissionDenied(UNKNOWN_TOKEN)
+                    raise UnknownToken()
                 watch.session.replace(number, self._publisher(topic, caller))
             except (PermissionDenied, Busy) as error:
                 watch.forget(number)

@@ -11,7 +11,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.write_service import ClientWrites
 from rostra.catalog.streams.messages import apart, check_datacenter, command_of
 from rostra.catalog.streams.results import StreamResults, StreamWrite
-from rostra.common.access.caller import UNKNOWN_TOKEN, Caller
+from rostra.common.access.caller import Caller
 from rostra.common.model.authors import client_author
 from rostra.common.model.catalog import RestorePart
 from rostra.common.rpc.caller import TOKEN
@@ -21,7 +21,7 @@ from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.common.tracing.steps import STEP, begin, kind_of
 from rostra.common.tracing.traces import bounded
-from rostra.errors import BadRequest, PermissionDenied, RostraError
+from rostra.errors import BadRequest, RostraError, UnknownToken
 from rostra.v1 import catalog_stream_pb2, common_pb2
 
 
@@ -85,7 +85,7 @@ class StreamWrites:
             if self._audit.is_on:
                 tell = StreamRecording(self._audit, command, request_id, caller, write.client, tell)
             if caller is None:
-                raise refusal or PermissionDenied(UNKNOWN_TOKEN)
+                raise refusal or UnknownToken()
             if isinstance(command, RestorePart):
                 raise BadRequest("a restore needs SnapshotService, which checks it first", field="command.restore")
             timeout_s = header.timeout_ms / 1000 or None

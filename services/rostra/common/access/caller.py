@@ -12,7 +12,6 @@ from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
 from rostra.errors import PermissionDenied
 
-UNKNOWN_TOKEN: Final = "ACL not found"  # noqa: S105 (an error text)
 MAX_SHOWN: Final = 1024
 """Most characters of a name in an error."""
 

@@ -16,7 +16,7 @@ from typing import Final
 from msgspec import Struct
 from prometheus_client import Counter
 
-from rostra.errors import Busy
+from rostra.errors import TRY_LATER, Busy, RateLimited
 
 log = logging.getLogger("rostra.rpc")
 
@@ -24,7 +24,6 @@ WARN_S: Final = 60.0
 """Shortest time between two warnings about one limit."""
 AGENT_EXCEEDED: Final = "RPC rate limit exceeded"
 TRY_ELSEWHERE: Final = "rate limit exceeded at this server (limits.request_limits): try another one"
-TRY_LATER: Final = "rate limit exceeded at this server (limits.request_limits): try again later"
 """HTTP answers this text with 503, and the other two with 429."""
 
 _EXCEEDED: Final = Counter(
@@ -86,12 +85,12 @@ class Rates:
             self._take("rpc_rate", AGENT_EXCEEDED)
         if operation is not Operation.OPERATOR:
             name = "write_rate" if operation is Operation.WRITE else "read_rate"
-            self._take(name, TRY_ELSEWHERE if operation is Operation.STALE_READ else TRY_LATER)
+            self._take(name, *((TRY_ELSEWHERE, Busy) if operation is Operation.STALE_READ else (TRY_LATER, RateLimited)))
 
-    def _take(self, name: str, refusal: str) -> None:
+    def _take(self, name: str, refusal: str, error: type[Busy] = Busy) -> None:
         bucket = self._buckets.get(name)
         if bucket is not None and (wait_s := bucket.take(self._clock())) and bucket.limit.mode == "enforcing":
-            raise Busy(refusal, retry_after_s=min(wait_s, WARN_S))
+            raise error(refusal, retry_after_s=min(wait_s, WARN_S))
 
 
 class _Limit(Struct, frozen=True):

@@ -51,6 +51,16 @@ _TABLE: Final[dict[type[errors.RostraError], tuple[grpc.StatusCode, int]]] = {
     errors.RostraError: (grpc.StatusCode.INTERNAL, 500),
 }
 
+_SENT_AS: Final[dict[type[errors.RostraError], str]] = {
+    errors.NoLeader: "NoLeader",
+    errors.NotReady: "NotReady",
+    errors.UnknownToken: "PermissionDenied",
+    errors.NoTtl: "NotFound",
+    errors.NoRoomForView: "Busy",
+    errors.RateLimited: "Busy",
+}
+"""These errors travel as a kind that every version knows. Only ``error_from_detail`` reads their text, to give them their type again."""
+
 _NOT_REACHED: Final = re.compile(
     r"failed to connect to all addresses; last error: \w+: (?:ipv[46]:)?(?P<where>\S+): (?:.*(?:error|remote host): (?=[^:]+$))?(?P<why>.+)"
 )
@@ -87,7 +97,7 @@ def http_status(error: errors.RostraError) -> int:
 def detail_from_error(error: errors.RostraError) -> common_pb2.ErrorDetail:
     """The data of the error as a protobuf message."""
     return common_pb2.ErrorDetail(
-        kind="NoLeader" if isinstance(error, errors.NoLeader) else type(error).__name__,
+        kind=next((base for kind, base in _SENT_AS.items() if isinstance(error, kind)), type(error).__name__),
         message=str(error),
         field=getattr(error, "field", ""),
         leader=getattr(error, "leader", ""),
@@ -127,6 +137,14 @@ def error_from_detail(detail: common_pb2.ErrorDetail) -> errors.RostraError:
     match detail.kind:
         case "BadRequest" | "ConfigError" | "BadSnapshot":
             return errors.BadRequest(detail.message, field=detail.field)
+        case "PermissionDenied" if detail.message == errors.UNKNOWN_TOKEN:
+            return errors.UnknownToken()
+        case "NotFound" if detail.message.endswith(errors.NO_TTL):
+            return errors.NoTtl(detail.message)
+        case "Busy" if errors.VIEW_LIMIT in detail.message:
+            return errors.NoRoomForView(detail.message, retry_after_s=detail.retry_after_ms / 1000)
+        case "Busy" if detail.message == errors.TRY_LATER:
+            return errors.RateLimited(detail.message, retry_after_s=detail.retry_after_ms / 1000)
         case "Busy":
             return errors.Busy(detail.message, retry_after_s=detail.retry_after_ms / 1000)
         case "Conflict":

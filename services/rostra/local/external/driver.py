@@ -12,7 +12,6 @@ from typing import Final
 from msgspec import Struct
 from prometheus_client import Gauge
 
-from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.runners import NOT_RUN, RUNNER_CHECK, RUNNER_CHECK_NAME, RUNNER_SERVICE, RUNNERS
@@ -21,7 +20,7 @@ from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.time_slices import in_slices
 from rostra.common.telemetry import troubles
-from rostra.errors import RostraError
+from rostra.errors import RostraError, UnknownToken
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE
@@ -120,7 +119,7 @@ class ExternalDriver:
                     await take(reading)
             except RostraError as error:
                 log.debug("external nodes cannot be read", extra={"reason": error})
-                if UNKNOWN_TOKEN in str(error) and RUNNERS in topics:
+                if isinstance(error, UnknownToken) and RUNNERS in topics:
                     self._is_token_unknown = True
                     self._drop_all()
                 seen = None

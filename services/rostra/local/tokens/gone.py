@@ -11,12 +11,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions
 from rostra.common.telemetry import troubles
 from rostra.common.telemetry.dns_names import as_text
-from rostra.errors import PermissionDenied, RostraError, Unavailable
+from rostra.errors import RostraError, Unavailable, UnknownToken
 from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, OwnTokens
 from rostra.views.callers import EVERYBODY, UNREACHABLE, Callers
@@ -73,9 +72,7 @@ class GoneTokens:
         """None if the token does not exist. Raises ``RostraError`` if no server tells."""
         try:
             rights = await self._callers.rights(secret)
-        except PermissionDenied as error:
-            if str(error) != UNKNOWN_TOKEN:
-                raise
+        except UnknownToken:
             return None
         if rights is EVERYBODY:  # by down_policy
             raise Unavailable(UNREACHABLE)

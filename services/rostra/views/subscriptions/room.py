@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from rostra.common.model.topics import ENTRY_BYTES, KEYS_AND_SESSIONS, NAMED, Entry, Topic, TopicKind, weight
-from rostra.errors import Busy
+from rostra.errors import VIEW_LIMIT, Busy, NoRoomForView
 from rostra.views import metrics
-from rostra.views.limits import REFUSED_S, VIEW_LIMIT
+from rostra.views.limits import REFUSED_S
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.view import name_bytes, size_of
 
@@ -46,7 +46,7 @@ class Room:
         self.view_bytes = view_bytes
         self._room = {True: view_bytes, False: view_bytes}
         """By how many bytes the views of keys and sessions, and the others, may grow before they are counted again."""
-        self._refused: dict[int, tuple[float, str]] = {}
+        self._refused: dict[int, tuple[float, str, type[Busy]]] = {}
         """By the hash of the topic, because its name may be what there was no room for."""
 
     def size(self, *, of_keys: bool) -> int:
@@ -54,14 +54,14 @@ class Room:
 
     def note_refusal(self, topic: Topic, error: Busy, now: float) -> None:
         """Makes ``admit`` repeat the error for ``REFUSED_S``."""
-        self._refused[hash(topic)] = (now + REFUSED_S, str(error))
-        if VIEW_LIMIT in str(error):
+        self._refused[hash(topic)] = (now + REFUSED_S, str(error), type(error))
+        if isinstance(error, NoRoomForView):
             metrics.TOO_LARGE.inc()
 
     def admit(self, topic: Topic, now: float) -> None:
         """Raises ``Busy`` if there was no room for the topic lately."""
-        if self._refused and now < (refused := self._refused.get(hash(topic), (now, "")))[0]:
-            raise Busy(refused[1], retry_after_s=refused[0] - now)
+        if self._refused and now < (refused := self._refused.get(hash(topic), (now, "", Busy)))[0]:
+            raise refused[2](refused[1], retry_after_s=refused[0] - now)
 
     def make_place(self) -> None:
         """Call it before a topic is added."""
@@ -123,7 +123,7 @@ class Room:
     def _refuse_largest(self, subscription: TopicSubscription) -> None:
         what = "keys and sessions" if subscription.topic.kind in KEYS_AND_SESSIONS else "parts of the catalog"
         text = f"the watched {what} need more than {self.view_bytes} bytes at this agent ({VIEW_LIMIT}); this is the largest"
-        self._refuse(subscription, Busy(text, retry_after_s=REFUSED_S))
+        self._refuse(subscription, NoRoomForView(text, retry_after_s=REFUSED_S))
 
     def _alike(self, *, of_keys: bool) -> list[TopicSubscription]:
         return [each for each in self._topics.values() if (each.topic.kind in KEYS_AND_SESSIONS) is of_keys]

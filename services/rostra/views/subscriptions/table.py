@@ -13,12 +13,11 @@ from collections import deque
 from collections.abc import Callable, Container, Iterator
 from typing import Final
 
-from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import History, Place, Relation
 from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, for_older_server, weight
 from rostra.common.role_clients.messages import ALL_MARKS, Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
-from rostra.errors import Busy, PermissionDenied, Resync
+from rostra.errors import Busy, PermissionDenied, Resync, UnknownToken
 from rostra.views.answer import Answer, answer_size
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
@@ -388,7 +387,8 @@ class Subscriptions:
         if subscription.is_early:
             self._postpone(subscription)
             return None
-        if isinstance(ended.error, PermissionDenied) and self._change_token(subscription, is_outdated=str(ended.error) == UNKNOWN_TOKEN):
+        is_outdated = isinstance(ended.error, UnknownToken)
+        if isinstance(ended.error, PermissionDenied) and self._change_token(subscription, is_outdated=is_outdated):
             return None
         if isinstance(ended.error, Busy):
             self._room.note_refusal(subscription.topic, ended.error, self.clock())

@@ -19,9 +19,9 @@ from rostra.common.model.keys import Transaction
 from rostra.common.model.topics import ANY_CHECKS, NODES, Topic, TopicKind, key_names_topic, key_topic, keys_topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, SnapshotPart, Subscribe, Unsubscribe
-from rostra.errors import Busy, NoLeader
+from rostra.errors import STILL_RECEIVING, Busy, NoLeader
 from rostra.views.callers import DownPolicy
-from rostra.views.hub import STILL_RECEIVING, Hub
+from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.subscriptions import table
 from rostra.views.upstreams import FixedUpstreams, Upstream

@@ -6,6 +6,7 @@ import grpc
 import pytest
 from grpc import aio
 
+from rostra import errors
 from rostra.common.rpc.status import detail_from_error, error_from_detail, error_from_rpc
 from rostra.errors import BadRequest, Busy, Conflict, NotConnected, NotServed, RostraError, Timeout, Unavailable
 
@@ -44,3 +45,18 @@ def test_a_request_that_was_not_served_is_a_missing_leader_to_an_older_agent_and
 def test_no_text_of_grpc_stands_alone(code: str, details: str, kind: type, text: str) -> None:
     error = error_from_rpc(aio.AioRpcError(grpc.StatusCode[code], aio.Metadata(), aio.Metadata(), details=details))
     assert (type(error), str(error)) == (kind, text)
+
+
+@pytest.mark.parametrize(
+    ("error", "kind"),
+    [
+        (errors.UnknownToken(), "PermissionDenied"),
+        (errors.PermissionDenied('Permission denied: the key "ACL not found"'), "PermissionDenied"),
+        (errors.NoTtl(f'CheckID "web" {errors.NO_TTL}'), "NotFound"),
+        (errors.NoRoomForView(f"too large ({errors.VIEW_LIMIT})"), "Busy"),
+        (errors.RateLimited(errors.TRY_LATER), "Busy"),
+    ],
+)
+def test_an_error_that_chooses_a_path_keeps_its_type_and_has_a_kind_that_every_version_knows(error, kind):
+    detail = detail_from_error(error)
+    assert (detail.kind, type(error_from_detail(detail))) == (kind, type(error))

@@ -26,7 +26,7 @@ from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.common.rpc import time_slices
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.errors import BadRequest, Busy, Unavailable, Unsupported
+from rostra.errors import VIEW_LIMIT, BadRequest, Busy, NoRoomForView, Unavailable, Unsupported
 from rostra.gateway.api.discovery import catalog as endpoints
 from rostra.gateway.api.discovery.catalog import CatalogReads
 from rostra.gateway.http.answer import StreamedAnswer
@@ -36,7 +36,7 @@ from rostra.gateway.reads import large_lists
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
 from rostra.views.callers import DownPolicy
-from rostra.views.limits import VIEW_LIMIT, HubLimits
+from rostra.views.limits import HubLimits
 from tests.support.virtual_time import skip, stopped_clock
 from tests.support.waiting import until
 from tests.support.work import counted_lines
@@ -312,7 +312,7 @@ async def test_another_datacenter_filters_by_the_addresses_that_it_shows(world, 
 
 async def test_a_parked_query_is_answered_when_its_view_becomes_too_large(world):
     def refuse(*_):
-        raise Busy(VIEW_LIMIT)
+        raise NoRoomForView(VIEW_LIMIT)
 
     async def wait(*_, timeout_s):
         await grown.wait()

@@ -17,7 +17,7 @@ from rostra.common.access.levels import Resource
 from rostra.common.filters import CHECK, SERVICE, compile_filter
 from rostra.common.model.catalog import Check, HealthStatus, Service
 from rostra.common.rpc.time_slices import CHECK_EVERY, begin_request
-from rostra.errors import NotFound
+from rostra.errors import NO_TTL, NotFound, NoTtl
 from rostra.gateway.api.base.rights import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Right
 from rostra.gateway.api.base.route import DEFAULT_PLACE, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
@@ -43,7 +43,6 @@ HEALTH_VERDICTS: Final = {
     429: "The service is warning, or a limit is reached.",
     503: "The service is critical or in maintenance.",
 }
-_NO_TTL: Final = "does not have associated TTL"
 """The end of the error for a check that exists, but takes no heartbeats."""
 _MAINTENANCE: Final = ("_node_maintenance", "_service_maintenance:")
 
@@ -257,12 +256,12 @@ class LocalEndpoints(Subject):
         try:
             await self._backends.agent.update_ttl(check_id, status, output)
         except NotFound as error:
-            is_unknown = not str(error).endswith(_NO_TTL)
+            is_unknown = not isinstance(error, NoTtl)
             if is_unknown and self._settings.unknown_check_is_404:
                 raise HttpError(404, f'Unknown check ID "{check_id}". Ensure that the check ID is passed, not the check name.') from None
             if is_unknown and self._backends.acl is not None:  # Consul has another text with access control
                 raise HttpError(500, f'Unknown check "{check_id}"') from None
-            raise HttpError(500, f'CheckID "{check_id}" {_NO_TTL}') from None
+            raise HttpError(500, f'CheckID "{check_id}" {NO_TTL}') from None
         return DONE
 
 

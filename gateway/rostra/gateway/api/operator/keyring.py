@@ -13,11 +13,10 @@ from typing import Final, TypeVar
 
 from msgspec import Struct, field
 
-from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.access.levels import Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
-from rostra.errors import PermissionDenied, RostraError, Unsupported
+from rostra.errors import PermissionDenied, RostraError, UnknownToken, Unsupported
 from rostra.gateway.api.base.rights import READ, WRITE, Right
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
@@ -111,7 +110,7 @@ class KeyringEndpoints(Subject):
             if self._backends.authorize is not None:
                 await self._backends.authorize(operation, "")
         except PermissionDenied as error:
-            raise error if UNKNOWN_TOKEN in str(error) else HttpError(500, refusal) from None
+            raise error if isinstance(error, UnknownToken) else HttpError(500, refusal) from None
         caller = await present_caller(self._backends.callers)
         if caller is not None and not caller.allows(*operation.right):
             raise HttpError(500, refusal)

@@ -18,7 +18,7 @@ from rostra.common.filters.logins import Identity
 from rostra.common.model.access import AuthMethod, OidcCallback, Token
 from rostra.common.rpc.failed_logins import FailureLimit
 from rostra.common.rpc.time_slices import in_slices
-from rostra.errors import BadRequest, PermissionDenied, Unavailable
+from rostra.errors import BadRequest, PermissionDenied, Unavailable, UnknownToken
 
 log = logging.getLogger("rostra.catalog")
 
@@ -94,13 +94,13 @@ class Logins:
     def _method(self, name: str) -> AuthMethod:
         method = self._driver.state.store.access.auth_methods.get(name.lower())
         if method is None:
-            raise PermissionDenied("ACL not found")
+            raise UnknownToken()
         return method
 
     def _oidc(self, method: AuthMethod) -> OidcVerifier:
         """A method of another type looks like an unknown one, because strangers may not learn its name."""
         if method.type != "oidc" or not isinstance(verifier := self._verifiers.of(method), OidcVerifier):
-            raise PermissionDenied("ACL not found")
+            raise UnknownToken()
         return verifier
 
     async def _bind(self, method: AuthMethod, identity: Identity) -> Token:
