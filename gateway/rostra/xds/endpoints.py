@@ -16,6 +16,7 @@ from google.protobuf.wrappers_pb2 import UInt32Value
 from msgspec import Struct
 
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, HealthStatus, ServiceInstance
+from rostra.common.model.conditions import Conditions
 from rostra.common.model.plain import place_of
 from rostra.common.model.topics import Entry
 from rostra.envoy.v3 import discovery_pb2 as envoy
@@ -64,7 +65,8 @@ def passing_instance(entry: Entry) -> Instance:
 
 def assign(name: str, instances: Sequence[Instance], tag: str, zone: str) -> Assignment:
     """Returns the endpoints for the clients in ``zone`` (empty: unknown). Without a tag, all instances match."""
-    matching = [instance for instance in instances if tag in instance.tags] if tag else instances
+    admits = Conditions.of([tag]).admits_tags
+    matching = [instance for instance in instances if admits(instance.tags)] if tag else instances
     unusable = [(instance, instance.problem) for instance in matching if instance.problem]
     places: dict[tuple[str, int], list[Instance]] = {}
     taken: set[tuple[str, int]] = set()
@@ -108,7 +110,7 @@ def _instance(entry: Entry, *, only_passing: bool) -> Instance:
     weight = service.weights.warning if status is HealthStatus.WARNING else service.weights.passing
     health = DRAINING if status is None else HEALTHY
     address, problem = _address(*place_of(instance))
-    is_left_out = status is HealthStatus.CRITICAL or (only_passing and status is HealthStatus.WARNING) or weight <= 0
+    is_left_out = (status is not None and not Conditions.usable(only_passing=only_passing).admits_status(status)) or weight <= 0
     weight = max(1, min(weight, MAX_WEIGHT))
     return Instance(
         node=node.name,

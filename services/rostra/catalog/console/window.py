@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from rostra.catalog.console.rows import Row
 from rostra.catalog.store.standing import CRITICAL, MAINTENANCE, PASSING, WARNING, State
+from rostra.common.model.conditions import Conditions
 from rostra.errors import BadRequest
 
 DEFAULT_ROWS: Final = 200
@@ -77,7 +78,8 @@ class Selection(Generic[R]):
         self._limit = row_limit(window.limit)
         self._place = _ORDERS[window.sort or "worst"]
         self._after = _place_from(window.after) if window.after else None
-        self._query, self._tag, self._state = window.query.lower(), window.tag.lower(), window.state
+        self._query, self._state = window.query.lower(), window.state
+        self._conditions = Conditions.of([window.tag] if window.tag else ())
         self._found: list[tuple[Place, R]] = []
         self._last: Place | None = None
         """No later row can be among those that are returned."""
@@ -90,7 +92,7 @@ class Selection(Generic[R]):
         if (
             (self._state is not None and row.state is not self._state)
             or (self._query and self._query not in row.text)
-            or (self._tag and all(tag.lower() != self._tag for tag in row.tags))
+            or (self._conditions.tags and not self._conditions.admits_tags(row.tags))
         ):
             return
         self._matching += 1

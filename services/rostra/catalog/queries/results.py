@@ -7,7 +7,8 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from rostra.catalog.store.store import Store, fold
-from rostra.common.model.catalog import HealthStatus, ServiceInstance
+from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.conditions import Conditions
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.nearness import distances_from
 from rostra.common.model.queries import ServiceQuery
@@ -20,15 +21,13 @@ def selects(query: ServiceQuery, instance: ServiceInstance) -> bool:
     """Whether the instance is healthy enough for the query, and has its tags and metadata. Tags are compared without case."""
     if query.connect:
         return False  # no instance takes part in a service mesh
-    worst_allowed = HealthStatus.PASSING if query.only_passing else HealthStatus.WARNING
-    for check in instance.checks:
-        if check.status.severity > worst_allowed.severity and check.check_id not in query.ignore_check_ids:
-            return False
-    tags = {fold(tag) for tag in instance.service.tags}
-    for tag in map(fold, query.tags):
-        if (tag[1:] in tags) if tag.startswith("!") else (tag not in tags):
-            return False
-    return _has(instance.node.meta, query.node_meta) and _has(instance.service.meta, query.service_meta)
+    usable = Conditions.usable(only_passing=query.only_passing)
+    if not all(usable.admits_status(check.status) or check.check_id in query.ignore_check_ids for check in instance.checks):
+        return False
+    if any(Conditions.of([tag[1:]]).admits_tags(instance.service.tags) for tag in query.tags if tag.startswith("!")):
+        return False
+    wanted = Conditions.of([tag for tag in query.tags if not tag.startswith("!")], query.node_meta.items())
+    return wanted.admits(instance) and instance.service.meta.items() >= query.service_meta.items()
 
 
 def origin(store: Store, near: str, agent: str, client: str) -> str:
@@ -50,7 +49,3 @@ def by_distance(start: str, coordinates: Mapping[str, Coordinate]) -> Callable[[
         return math.inf if distance is None else distance(instance.node.name)
 
     return key
-
-
-def _has(meta: Mapping[str, str], wanted: Mapping[str, str]) -> bool:
-    return all(meta.get(key) == value for key, value in wanted.items())

@@ -26,17 +26,28 @@ class Conditions(Struct, frozen=True):
         worst = HealthStatus.PASSING if passing_only else HealthStatus.CRITICAL
         return cls(frozenset(map(str.lower, tags)), frozenset(node_meta), worst)
 
+    @classmethod
+    def usable(cls, *, only_passing: bool) -> Conditions:
+        """The instances that may get traffic: never critical ones."""
+        return cls(worst=HealthStatus.PASSING if only_passing else HealthStatus.WARNING)
+
     def __bool__(self) -> bool:
         return bool(self.tags or self.node_meta) or self.worst is not HealthStatus.CRITICAL
 
     def admits_node(self, node: Node) -> bool:
         return not self.node_meta or node.meta.items() >= self.node_meta
 
+    def admits_tags(self, tags: Iterable[str]) -> bool:
+        return not self.tags or self.tags.issubset(map(str.lower, tags))
+
+    def admits_status(self, status: HealthStatus) -> bool:
+        return status is HealthStatus.PASSING or status.severity <= self.worst.severity
+
     def admits(self, instance: ServiceInstance) -> bool:
         return (
-            (not self.node_meta or instance.node.meta.items() >= self.node_meta)
-            and (not self.tags or self.tags.issubset(map(str.lower, instance.service.tags)))
-            and (self.worst is HealthStatus.CRITICAL or instance.status.severity <= self.worst.severity)
+            (not self.node_meta or self.admits_node(instance.node))
+            and (not self.tags or self.admits_tags(instance.service.tags))
+            and (self.worst is HealthStatus.CRITICAL or self.admits_status(instance.status))
         )
 
 

@@ -8,6 +8,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.common.model.conditions import Conditions
 from rostra.common.model.topics import Entry, Topic, TopicKind
 from rostra.dns.core.answer import Answer, Question
 from rostra.dns.core.choices import Choice, Choices
@@ -82,7 +83,10 @@ def select(view: View, render: Render, tag: str = "", port: str = "") -> Selecti
 
 def selection_of(instances: Sequence[InstanceRecords], tag: str = "", port: str = "") -> Selection:
     """Returns the selection among ``instances``. Without a tag, all of them match."""
-    matching = [instance for instance in instances if tag in instance.tags] if tag else instances
+    matching = instances
+    if tag:
+        admits = Conditions.of([tag]).admits_tags
+        matching = [instance for instance in instances if admits(instance.tags)]
     if port:
         matching = [replace(instance, srv=instance.ports[port]) for instance in matching if port in instance.ports]
     usable, hosts, unusable = [], [], 0

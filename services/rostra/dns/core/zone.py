@@ -13,6 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import HealthStatus, Node, ServiceInstance
+from rostra.common.model.conditions import Conditions
 from rostra.common.model.plain import place_of, plain_address
 from rostra.common.model.topics import Entry
 from rostra.dns.core.choices import Choice
@@ -71,8 +72,7 @@ class LeftOut(enum.Enum):
     """The address is neither an IP address nor a host name."""
 
 
-_TOO_BAD: Final = {HealthStatus.CRITICAL: LeftOut.CRITICAL}
-_NOT_PASSING: Final = {**_TOO_BAD, HealthStatus.WARNING: LeftOut.WARNING}
+_WHY_LEFT_OUT: Final = {HealthStatus.CRITICAL: LeftOut.CRITICAL, HealthStatus.WARNING: LeftOut.WARNING}
 
 
 class InstanceRecords(Struct, frozen=True, gc=False):
@@ -102,7 +102,7 @@ class Zone:
         self._service_ttl_s = {pattern.lower(): ttl_s for pattern, ttl_s in settings.service_ttl_s.items()}
         self._patterns = sorted((pattern for pattern in self._service_ttl_s if pattern.endswith("*")), key=len, reverse=True)
         self._datacenter = settings.datacenter.lower().encode()
-        self._left_out = _NOT_PASSING if settings.only_passing else _TOO_BAD
+        self._usable = Conditions.usable(only_passing=settings.only_passing)
 
     def for_query(self, datacenter: str, ttl_s: float | None) -> Zone:
         """Returns the same domain for what a prepared query found in a datacenter. ``ttl_s`` replaces the TTL of the settings, if it is
@@ -145,7 +145,7 @@ class Zone:
             tagged = {tag: place.address for tag, place in service.tagged_addresses.items()}
         addresses = _addresses(service.address or node.address, tagged, self.service_ttl_s(service.name))
         is_passing = status is HealthStatus.PASSING
-        left_out = None if is_passing else self._left_out.get(status)
+        left_out = None if is_passing or self._usable.admits_status(status) else _WHY_LEFT_OUT[status]
         if addresses is _UNUSABLE:
             own = (service.id, service.address) if service.address else ("", node.address)
             self._unusable.append(UnusableAddress(node.name, *own))
