@@ -54,8 +54,10 @@ class Sieve:
         """Applies the filter to the checks of each instance, without those of its node. Instances with none are left out."""
         match, found = self._match, []
         for each in self._admitted(page):
-            if checks := [check for check in each.checks if check.service_id and (match is None or match(check))]:
-                found.append(each if len(checks) == len(each.checks) else replace(each, checks=tuple(checks)))
+            if match is None and each.checks and each.checks[0].service_id:  # those of the node would come first
+                found.append(each)
+            elif checks := [check for check in each.checks if check.service_id and (match is None or match(check))]:
+                found.append(replace(each, checks=tuple(checks)))
         return found
 
     def checks(self, page: list[Check], node_of: Callable[[str], Node | None]) -> list[Check]:

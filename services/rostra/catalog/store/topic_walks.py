@@ -23,6 +23,9 @@ Steps: TypeAlias = Iterator[Entry | None]
 
 AT_ONCE: Final = 1000
 """Most entries that are built or sorted in one step. They take about 5 ms."""
+COPIES_PER_JOIN: Final = 20
+"""Joining an instance takes as long as copying and freeing so many items of tables. So a service with few of all instances is joined at
+once, in a step that is no longer than the copy would be."""
 
 STATES: Final = {status.value: status for status in HealthStatus}
 _KEY: Final = attrgetter("key")
@@ -75,7 +78,7 @@ def capture_instances(
 ) -> tuple[list[Key], Iterator[ServiceInstance]]:
     """The keys and the instances that the service of that folded name has at the time of the call, in order of key."""
     keys = store.instance_keys(service)
-    is_frozen = len(keys) > AT_ONCE
+    is_frozen = len(keys) > max(AT_ONCE, (len(store.services) + 2 * len(store.checks)) // COPIES_PER_JOIN)
     node_of, service_of = store.nodes.finder(is_frozen=is_frozen), store.services.finder(is_frozen=is_frozen)
     check_of, groups = store.checks.finder(is_frozen=is_frozen and with_checks), store.check_keys(is_frozen=is_frozen and with_checks)
 
