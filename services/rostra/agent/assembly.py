@@ -27,8 +27,8 @@ if TYPE_CHECKING:  # a process without views does not import them
     from rostra.agent.wiring import Wiring
     from rostra.common.model.consensus import NearLog
     from rostra.common.model.identity import Identity
-    from rostra.common.model.key_answers import NearKeys
     from rostra.common.model.selections import NearLists
+    from rostra.common.model.small_reads import NearReads
     from rostra.consensus.service.engine import Engine
     from rostra.views.hub import Hub
     from rostra.views.reader import CatalogWriter, NearTopics
@@ -75,7 +75,7 @@ class Assembly(Struct):
     catalog_writer: CatalogWriter | None = None
     catalog_topics: NearTopics | None = None
     catalog_lists: NearLists | None = None
-    catalog_keys: NearKeys | None = None
+    catalog_reads: NearReads | None = None
     is_catalog_closed: Callable[[], bool] = lambda: False
     """Whether the catalog in this process refuses everything, because it lacks the ``acl`` block."""
     hub: Hub | None = None

@@ -251,7 +251,7 @@ class CatalogRole:
 
     def _build_subjects(self) -> None:
         parts = self._parts
-        self.near_keys = SmallReads(parts)
+        self.small_reads = SmallReads(parts)
         self.stream_servicer = CatalogStreamServicer(parts)
         self.near_lists = self.stream_servicer.lists.large_reads
         self.console_servicer = ConsoleServicer(parts, lambda: self.members.members)

@@ -76,6 +76,11 @@ class TopicResolver:
         return absent
 
 
+def is_node_id(name: str) -> bool:
+    """Whether the name of a node may be its ID, which only the list of nodes can tell."""
+    return _UUID.fullmatch(name) is not None
+
+
 def _can_be_sent(name: str) -> bool:
     return 0 < len(name) <= MAX_NAME and (name.isascii() or name.encode(errors="ignore").decode() == name)
 

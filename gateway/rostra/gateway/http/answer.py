@@ -109,6 +109,11 @@ def encode_head(status: int, headers: Sequence[Header], date: bytes, framing: by
     return b"\r\n".join([line, *map(b": ".join, headers), b"Date: " + date, framing + connection, b""])
 
 
+def with_request_id(encoded: bytes, trace: str) -> bytes:
+    """Adds the ID of a followed request after the status line."""
+    return encoded.replace(b"\r\n", b"\r\nX-Request-Id: %b\r\n" % trace.partition(" ")[0].encode(), 1)
+
+
 def encode(answer: Answer, date: bytes, connection: bytes = KEEPS) -> bytes:
     """The whole answer in wire format."""
     return encode_head(answer.status, answer.headers, date, LENGTH % len(answer.body), connection) + answer.body

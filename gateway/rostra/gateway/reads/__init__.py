@@ -1,7 +1,8 @@
 """Reads from the views: cached answers and blocking queries.
 
 ``lookup``      the topics that an answer needs, and how it is made from them
-``read``        a prepared read; ``key_get`` is one of a single key, ``key_values`` the JSON of keys
+``read``        a prepared read
+``plain``       the forms of small reads without a view; ``key_values`` is the JSON of keys
 ``anonymous``   whether an answer is incomplete because its request has no token
 ``batches``     reads that share a barrier
 ``reads``       the answer to a read: cached, rendered at once, or in slices

@@ -278,6 +278,11 @@ class ResultSets:
     def __len__(self) -> int:
         return len(self._sets)
 
+    def has_answered(self, key: Hashable) -> bool:
+        """Whether the read has given out an index, which may be lower than that of its topics."""
+        found = self._sets.get(key)
+        return found is not None and found.index > 0
+
     def get(
         self, key: Hashable, render: Callable[[Sequence[View]], bytes], signal: Signal = None, since: Signal = None, key_bytes: int = 0
     ) -> ResultSet:

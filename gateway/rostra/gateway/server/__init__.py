@@ -2,11 +2,13 @@
 
 ``sockets``      the listening sockets
 ``protocol``     one connection: the parser, the order of answers, limits; ``memo`` has the heads that need no parser
+``at_once``      answers a small read at a server straight from its bytes
 ``cycle``        the steps of every request: rules, token, route, answer
 ``rules``        checks that come before the token
 ``guard``        finds what the token of a request may do
 ``router``       finds the route of a request and runs it; ``unserved`` has Consul's endpoints that rostra does not have
-``view_reads``   catalog reads, which wait without a task; ``key_gets`` does the same for keys and short lists
+``plain_reads``  small reads, which the catalog selects: keys, and the first reads of a service or node
+``view_reads``   repeated and blocking reads, which the views answer without a task
 ``reply``        sends an answer, whole or as a stream
 ``door``         state that all connections share
 ``clients``      the limits on the connections of one address

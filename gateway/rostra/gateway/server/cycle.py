@@ -1,7 +1,7 @@
 """The steps of every request after its head is parsed: rules, token, route, answer.
 
 A task can answer every request (``_answer``). But a task costs more than the most frequent requests themselves. So if the rights of the
-token are known, and the route gives a catalog read, the get of a key or a single command, the request waits without one.
+token are known, and the route gives a read of views, a small plain read or a single command, the request waits without one.
 """
 
 from __future__ import annotations
@@ -21,10 +21,12 @@ from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.request import Request
-from rostra.gateway.reads.key_get import KeyGet
+from rostra.gateway.reads.plain import Form, KeyForm, form_of
+from rostra.gateway.reads.read import Read
 from rostra.gateway.server.reply import ClientGone, Reply
 from rostra.gateway.server.request_log import StartedRequest
 from rostra.gateway.server.view_reads import ViewRead
+from rostra.views.callers import Rights
 from rostra.views.reader import Outcome
 
 STREAM_BUFFER_BYTES: Final = 256 * 1024
@@ -111,6 +113,8 @@ class Cycle(Reply):
 
     def _begin_without_task(self, route: Route) -> bool:
         door = self.door
+        if route.read is not None and (known := door.router.form(self.head)) is not None and self._read_in_form(known):
+            return True
         request = door.guard.admit_now(route, self.head.request(bytes(self._body), self._protocol.peer))
         if request is None:
             return False
@@ -124,14 +128,38 @@ class Cycle(Reply):
                     STEP.reset(before)
             return command is not None
         read = door.router.prepare(self.head, request)
-        if isinstance(read, KeyGet):
-            self.way = "catalog"
-            door.key_gets.join(self, read, request)
-        elif read is not None:
-            self.way = "view"
-            self._view_read = ViewRead(self, read, request.rights, self.answer_in_task, _may_block=read.options.index > 0)
-            self._view_read.start()
-        return read is not None
+        if read is None:
+            return False
+        if isinstance(read, KeyForm):
+            return self._read_plainly(read, request.secret, request.rights)
+        if read.results.index or (form := form_of(read)) is None or not self._read_plainly(form, request.secret, request.rights):
+            self._read_views(read, request.rights)
+        return True
+
+    def _read_in_form(self, form: Form) -> bool:
+        """Skips the steps by which an earlier request has found the form. The guard has nothing to refuse: the rights of a read only hide
+        records, or are decided by the catalog."""
+        guard, head = self.door.guard, self.head
+        assert head.parameters is not None
+        secret = guard.secret_in(head.parameters, head.headers)
+        if (rights := guard.rights_now(secret)) is None:
+            return False
+        if not isinstance(form, KeyForm) and (read := self.door.router.known_read(head, rights)) is not None and read.results.index:
+            self._read_views(read, rights)
+            return True
+        return self._read_plainly(form, secret, rights)
+
+    def _read_views(self, read: Read, rights: Rights) -> None:
+        self.way = "view"
+        self._view_read = ViewRead(self, read, rights, self.answer_in_task, _may_block=read.options.index > 0)
+        self._view_read.start()
+
+    def _read_plainly(self, form: Form, secret: str, rights: Rights) -> bool:
+        self.way = "catalog"
+        if self.door.plain_reads.begin(self, form, secret, rights):
+            return True
+        self.way = "route"
+        return False
 
     def _own_step(self) -> Step:
         if self.step is None:

@@ -8,6 +8,7 @@ from collections.abc import Coroutine, Iterable
 from typing import Any, Final, Protocol
 
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.small_reads import NearReads
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.rates import Rates
 from rostra.common.rpc.time_slices import TurnLimit
@@ -19,10 +20,11 @@ from rostra.gateway.reads.batches import Batch
 from rostra.gateway.reads.parking import Parking
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
+from rostra.gateway.server.at_once import AtOnce
 from rostra.gateway.server.clients import Clients, Use
 from rostra.gateway.server.guard import Guard
-from rostra.gateway.server.key_gets import KeyGets
 from rostra.gateway.server.memo import Memo
+from rostra.gateway.server.plain_reads import PlainReads
 from rostra.gateway.server.request_log import RequestLog
 from rostra.gateway.server.router import Router
 from rostra.gateway.server.rules import Rules
@@ -67,6 +69,7 @@ class Door:
         settings: GatewaySettings,
         guard: Guard | None = None,
         rates: Rates | None = None,
+        near: NearReads | None = None,
     ) -> None:
         self.guard = guard or Guard(settings.node_name)
         self.rates = rates or Rates()
@@ -76,16 +79,17 @@ class Door:
         self.clients = Clients()
         self.rules = Rules(settings)
         self.router = Router(table, reads, self.rules, self.guard, settings)
-        self.memo = Memo(self.router.head)
         self.date = Date()
         self.batches = {each: Batch(reads.reader, self.cached_response, each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
-        self.key_gets = KeyGets(keys, self.spawn)
+        self.plain_reads = PlainReads(reads, keys, near, self.spawn)
         self.commands = CommandBatch(writer, self.spawn)
         self.parking = Parking(reads, self.spawn)
         self.bursts = TurnLimit(QUERIES_IN_A_TURN)
         self.excess_bytes = 0
         """Of all blocking queries in progress; see ``long_queries``."""
         self.request_log = RequestLog()
+        at_once = AtOnce(self.plain_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
+        self.memo = Memo(self.router.head, None if near is None else at_once)
         self.answered = dict.fromkeys(metrics.WAYS, 0)
         """Requests answered in each way since the last sweep, which adds them to the metrics."""
         self._drain_s = settings.drain_s
@@ -135,7 +139,7 @@ class Door:
         """Empties the tables that hold secrets and rights of tokens, which may be deleted by now. So each read that is still in use asks
         for its result set again."""
         self.memo.clear()
-        self.router.prepared.clear()
+        self.router.forget()
         self.reads.results.forget_unused()
 
     def sweep(self) -> None:

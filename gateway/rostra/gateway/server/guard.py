@@ -5,7 +5,7 @@ Rights on names that only the body or a record has are decided where the record 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, TypeVar
 
 from rostra.common.access.levels import Resource
@@ -15,8 +15,8 @@ from rostra.errors import NoPath, Timeout, Unavailable
 from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
 from rostra.gateway.api.base.rights import UNCHECKED, On, Right
 from rostra.gateway.api.base.route import Route
-from rostra.gateway.http.request import Request
-from rostra.gateway.http.request_token import request_token
+from rostra.gateway.http.request import Parameters, Request
+from rostra.gateway.http.request_token import token_in
 from rostra.views.callers import EVERYBODY, Callers, Rights
 
 T = TypeVar("T")
@@ -43,7 +43,7 @@ class Guard:
         """Whether this process has the block ``acl``, and so the routes of access control."""
         self._node = node
         self._callers = callers
-        self._default_token = default_token
+        self.default_token = default_token
         self._datacenter = datacenter
         self._datacenters = datacenters
 
@@ -53,9 +53,16 @@ class Guard:
         return self.is_configured if self._callers is None else self._callers.is_on
 
     def secret_of(self, request: Request) -> str:
-        """The secret that the request acts for. Without access control, a text that cannot be passed on counts as no token."""
-        secret = request_token(request) or self._default_token()
+        return self.secret_in(request.parameters, request.headers)
+
+    def secret_in(self, parameters: Parameters, headers: Mapping[str, str]) -> str:
+        """The secret that a request acts for. Without access control, a text that cannot be passed on counts as no token."""
+        secret = token_in(parameters, headers) or self.default_token()
         return secret if not secret or self.is_on or is_secret(secret) else ""
+
+    def rights_now(self, secret: str) -> Rights | None:
+        """The rights of a token in this datacenter; None if they must be looked up first."""
+        return EVERYBODY if self._callers is None else self._callers.rights_now(secret)
 
     def admit_now(self, route: Route, request: Request) -> Request | None:
         """The request with its token and rights. None if these must be looked up first. Raises as ``_admit`` does."""

@@ -1,11 +1,11 @@
-"""Recognizes requests without the parser, because a client sends the same bytes again and again. It saves only the parsing: each request
-still takes all further steps.
+"""Recognizes requests without the parser, because a client sends the same bytes again and again. It saves the parsing, and for small
+reads at a server also the further steps (``at_once``).
 
 Only the parser adds headers, and only of requests that arrive in one piece on a connection that stays open. A request is recognized if it
 arrives in one piece too, and its request line has the plainest form.
 
-The values of the headers for tracing may differ. A client that changes other headers would pay for each miss, and push out
-what others repeat. So a connection with several misses in a row seldom uses the memo, until it has a hit again.
+The token and the values of the headers for tracing may differ. A client that changes other headers would pay for each miss, and push
+out what others repeat. So a connection with several misses in a row seldom uses the memo, until it has a hit again.
 """
 
 from __future__ import annotations
@@ -14,7 +14,11 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, TypeVar
 
-from rostra.gateway.server.router import Head
+from msgspec import Struct
+
+from rostra.gateway.http.request_token import TOKEN_KEY
+from rostra.gateway.server.at_once import AtOnce, Decision
+from rostra.gateway.server.router import KEYS, Head
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -30,42 +34,64 @@ UNUSUAL: Final = frozenset({"transfer-encoding", "expect", "upgrade"})
 """Requests with these headers are always parsed."""
 
 _LINE: Final = re.compile(rb"(GET|PUT|DELETE) (/[A-Za-z0-9/._~!$&'()*+,;=:@-]*(?:\?[A-Za-z0-9/._~!$&'()*+,;=:@%-]*)?) HTTP/1\.1")
-_VARYING: Final = re.compile(rb"\r\n((?i:traceparent|tracestate|x-request-id)): ([!-~]+)(?=\r\n)")
+_VARYING: Final = re.compile(rb"\r\n((?i:traceparent|tracestate|x-request-id|x-consul-token)): ([!-~]+)(?=\r\n)")
+_NAME: Final = rb"(?:[\w:@-][\w.:@-]*/)*(?:[\w:@-][\w.:@-]*)?"
+"""It needs no decoding, and has no empty segment or one that begins with a dot."""
+_SMALL_READ: Final = re.compile(rb"GET (/v1/(?:kv|(?:health|catalog)/[a-z-]+)/)(%b)(\?[!-~]*)? HTTP/1\.1" % _NAME)
+"""Route, name and query."""
+
+
+class _Headers(Struct):
+    """Headers that the parser has accepted."""
+
+    by_name: Mapping[str, str]
+    length: int
+    """Of the body."""
+    varying: Sequence[str] = ()
+    """The names of those whose values may differ, in order."""
 
 
 class Memo:
-    """The memo of one door. ``make_head`` gets method, target and headers."""
+    """The memo of one door. ``make_head`` gets method, target and headers. Without ``at_once``, it only saves the parser."""
 
-    def __init__(self, make_head: Callable[[str, bytes, Mapping[str, str]], Head]) -> None:
+    def __init__(self, make_head: Callable[[str, bytes, Mapping[str, str]], Head], at_once: AtOnce | None = None) -> None:
         self._make_head = make_head
-        self._headers: dict[bytes | tuple[bytes, ...], tuple[Mapping[str, str], int]] = {}
-        """The parsed headers and the length of the body, by the bytes of the headers, or by their pieces around varying values."""
+        self._at_once = at_once
+        self._headers: dict[bytes | tuple[bytes, ...], _Headers] = {}
+        """By their bytes, or by their pieces around varying values."""
         self._heads: dict[bytes, Head] = {}
         """Whole requests without a body. Blocking queries are left out, because their index changes."""
+        self._decisions: dict[tuple[object, ...], Decision] = {}
+        """By the key of the headers, the route and the query."""
 
     def clear(self) -> None:
         self._headers.clear()
         self._heads.clear()
+        self._decisions.clear()
 
-    def find(self, data: bytes) -> tuple[Head, bytes] | None:
-        """Head and body, if ``data`` is one whole request with known headers."""
+    def find(self, data: bytes, *, may_answer: bool = False) -> tuple[Head, bytes] | bytes | None:
+        """Head and body, if ``data`` is one whole request with known headers. With ``may_answer``, the response instead if there is one at
+        once."""
         if len(data) <= MAX_HEAD_BYTES and (head := self._heads.get(data)) is not None:
             return head, b""
         line, end = _ends(data)
-        headers, length = self._headers.get(data[line:end], (None, 0))
-        names: Sequence[bytes] = ()
-        if headers is None and len(pieces := _VARYING.split(data[line:end])) > 1:
-            names, values = pieces[1::3], pieces[2::3]
-            del pieces[2::3]
-            headers, length = self._headers.get(tuple(pieces), (None, 0))
-        if headers is None or len(data) - end != length or (request := _LINE.fullmatch(data, 0, line)) is None:
+        pieces = _VARYING.split(data[line:end])
+        values = pieces[2::3]
+        del pieces[2::3]
+        key: bytes | tuple[bytes, ...] = tuple(pieces)
+        small = _SMALL_READ.fullmatch(data, 0, line) if self._at_once is not None and len(data) == end else None
+        decision = small and self._decisions.get((key, small[1], small[3]))
+        if may_answer and small and decision and self._at_once and (response := self._at_once.response(decision, small[2], values)):
+            return response
+        known = self._headers.get(key) or self._headers.get(key := data[line:end])
+        if known is None or len(data) - end != known.length or (request := _LINE.fullmatch(data, 0, line)) is None:
             return None
-        if names:
-            headers = dict(headers)
-            for name, value in zip(names, values, strict=True):
-                headers[name.lower().decode()] = value.decode()
+        headers = {**known.by_name, **dict(zip(known.varying, map(bytes.decode, values), strict=True))} if known.varying else known.by_name
         head = self._make_head(request[1].decode(), request[2], headers)
-        if not length and not names and b"index=" not in head.query:
+        if small and self._at_once and not decision and isinstance(key, tuple) and (decision := self._at_once.decide(head, known.varying)):
+            _keep(self._decisions, (key, small[1], small[3]), decision)
+        is_of_keys = small and small[1] == KEYS  # the short way is quicker than a known head
+        if not (known.length or is_of_keys or b"index=" in head.query) and known.varying in ((), (TOKEN_KEY,)):
             _keep(self._heads, data, head)
         return head, data[end:]
 
@@ -79,11 +105,12 @@ class Memo:
             return
         block = data[line:end]
         pieces = _VARYING.split(block)
-        if len(pieces) > 1 and all(block.lower().count(b"\n%b:" % name.lower()) == 1 for name in pieces[1::3]):  # else the first counts
+        names = [name.lower() for name in pieces[1::3]]
+        if all(block.lower().count(b"\n%b:" % name) == 1 for name in names):  # else the first counts
             del pieces[2::3]
-            _keep(self._headers, tuple(pieces), (headers, length))
+            _keep(self._headers, tuple(pieces), _Headers(headers, length, tuple(map(bytes.decode, names))))
         else:
-            _keep(self._headers, block, (headers, length))
+            _keep(self._headers, block, _Headers(headers, length))
 
 
 def _ends(data: bytes) -> tuple[int, int]:

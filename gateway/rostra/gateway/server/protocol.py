@@ -183,8 +183,13 @@ class HttpProtocol(asyncio.Protocol):
         self._is_active = True
         try:
             uses_memo = not self._in_message and (self._misses < MISSES or not self._misses % TRY_EVERY)
-            if not uses_memo or (known := self.door.memo.find(data)) is None:
+            is_free = self._current is None and self._writable is None and self._queue is NO_QUEUE and self.use is Use.ORDINARY
+            if not uses_memo or (known := self.door.memo.find(data, may_answer=is_free and not self.door.is_closing)) is None:
                 self._parse(data, remembers=uses_memo)
+            elif isinstance(known, bytes):
+                self._misses = 0
+                self.door.answered["memo"] += 1
+                self.write(known)
             else:
                 head, body = known
                 self._misses = 0

@@ -11,7 +11,17 @@ from msgspec import Struct
 
 from rostra.common.tracing.traces import log_fields
 from rostra.errors import RostraError
-from rostra.gateway.http.answer import CHUNKED, CLOSES, LENGTH, UNTIL_CLOSED, Answer, StreamedAnswer, encode_head, error_answer
+from rostra.gateway.http.answer import (
+    CHUNKED,
+    CLOSES,
+    LENGTH,
+    UNTIL_CLOSED,
+    Answer,
+    StreamedAnswer,
+    encode_head,
+    error_answer,
+    with_request_id,
+)
 from rostra.gateway.http.compression import LARGE_BYTES, accepts_gzip, compressed, compressed_now, is_worth_it
 from rostra.gateway.server.door import Door
 from rostra.gateway.server.request_log import without_secrets
@@ -19,8 +29,6 @@ from rostra.gateway.server.router import Head
 
 log = logging.getLogger("rostra.gateway.http")
 
-ID_LINE: Final = b"\r\nX-Request-Id: %b\r\n"
-"""Takes the place of the end of the status line."""
 LINE_BYTES: Final = 128
 """No status line is longer."""
 
@@ -126,7 +134,7 @@ class Reply(Struct, eq=False):
         if self.trace:
             if len(encoded) >= LARGE_BYTES and not large_body:
                 encoded, large_body = encoded[:LINE_BYTES], memoryview(encoded)[LINE_BYTES:]
-            encoded = encoded.replace(b"\r\n", ID_LINE % self.trace.partition(" ")[0].encode(), 1)
+            encoded = with_request_id(encoded, self.trace)
         self._protocol.write(encoded)
         if large_body:
             self._protocol.write(large_body)
@@ -141,7 +149,7 @@ class Reply(Struct, eq=False):
             framing = UNTIL_CLOSED if self.is_old else CHUNKED
             start = encode_head(200, (*answer.headers, *self.door.rules.headers), self.door.date.now(), framing, self.connection)
             if self.trace:
-                start = start.replace(b"\r\n", ID_LINE % self.trace.partition(" ")[0].encode(), 1)
+                start = with_request_id(start, self.trace)
             self.has_begun = self.is_stream = True
             self._protocol.write(start)
             if self.head.method != "HEAD":

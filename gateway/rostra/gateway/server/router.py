@@ -17,7 +17,7 @@ from rostra.gateway.api.base.route import Route, Table, allow
 from rostra.gateway.http.answer import VARY, Answer, Header, HttpError, StreamedAnswer, text_answer
 from rostra.gateway.http.heads import Refused, split_target
 from rostra.gateway.http.request import NO_PARAMETERS, Parameters, Request, clean_path, decode_path
-from rostra.gateway.reads.key_get import KeyGet
+from rostra.gateway.reads.plain import Form, KeyForm, form_of
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.reads.resultsets import MAX_RESULT_SETS
@@ -25,6 +25,7 @@ from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.rules import READING_METHODS, Rules
 from rostra.gateway.server.unserved import unserved_answer
 from rostra.gateway.settings import GatewaySettings
+from rostra.views.callers import Rights
 
 KEYS: Final = b"/v1/kv/"
 _BEFORE_KEYS: Final = (KEYS, b"/v1/kv-history/", b"/v1/operator/kv-history/")
@@ -61,7 +62,8 @@ class Router:
     """The routes of one door."""
 
     def __init__(self, table: Table, reads: Reads, rules: Rules, guard: Guard, settings: GatewaySettings) -> None:
-        self.prepared: dict[tuple[object, ...], Read | KeyGet] = {}
+        self.prepared: dict[tuple[object, ...], Read] = {}
+        self.forms: dict[tuple[object, ...], Form] = {}
         self._table = table
         self._reads = reads
         self._rules = rules
@@ -95,22 +97,39 @@ class Router:
             return None
         return self.head("GET", head.raw_path + b"?" + b"&".join(kept), head.headers)
 
-    def prepare(self, head: Head, request: Request) -> Read | KeyGet | None:
+    def form(self, head: Head) -> Form | None:
+        """The form that an earlier request with this route and query had."""
+        if head.route is None:
+            return None
+        return self.forms.get((head.route.path, head.query, _varying(head.headers)))
+
+    def known_read(self, head: Head, rights: Rights) -> Read | None:
+        """The read that an earlier request for this URL has prepared."""
+        return self.prepared.get(_place(head, rights))
+
+    def prepare(self, head: Head, request: Request) -> Read | KeyForm | None:
         """The read of an admitted request; None if it needs the handler of its route. Equal requests share it, if they have the same
-        rights, or see the same and the route permits it."""
+        rights, or see the same and the route permits it. Notes its form for requests with other names."""
         if head.route is None or head.route.read is None:
             return None
-        kind, rights, headers = head.route.read_shared_by, request.rights, head.headers
-        varying = () if READ_HEADERS.isdisjoint(headers) else tuple(map(headers.get, READ_HEADERS))
-        place = (head.url, (kind and rights.visible.get(kind)) or rights, varying)
-        read = self.prepared.get(place)
+        place = _place(head, request.rights)
+        varying = place[2]
+        read: Read | KeyForm | None = self.prepared.get(place)
         if read is None and (read := head.route.read(request)) is not None:
             if len(head.url) + sum(map(len, filter(None, varying))) > MAX_PREPARED_BYTES:
                 return read
-            if len(self.prepared) >= MAX_PREPARED:
-                self.prepared.clear()
-            self.prepared[place] = read
+            if max(len(self.prepared), len(self.forms)) >= MAX_PREPARED:
+                self.forget()
+            if isinstance(read, Read):
+                self.prepared[place] = read
+            if (form := read if isinstance(read, KeyForm) else form_of(read)) is not None:
+                self.forms[head.route.path, head.query, varying] = form
         return read
+
+    def forget(self) -> None:
+        """Drops what earlier requests have prepared."""
+        self.prepared.clear()
+        self.forms.clear()
 
     async def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Answer | StreamedAnswer:
         """The answer of the route to an admitted request. Raises ``RostraError``."""
@@ -147,6 +166,15 @@ class Router:
         if head.route is None or self._rules.is_blocked(path):
             return None
         return await self._guard.act_for(head.route, head.request(b"", ""), partial(self.answer, head))
+
+
+def _varying(headers: Mapping[str, str]) -> tuple[str | None, ...]:
+    return () if READ_HEADERS.isdisjoint(headers) else tuple(map(headers.get, READ_HEADERS))
+
+
+def _place(head: Head, rights: Rights) -> tuple[bytes, object, tuple[str | None, ...]]:
+    kind = head.route and head.route.read_shared_by
+    return head.url, (kind and rights.visible.get(kind)) or rights, _varying(head.headers)
 
 
 def is_redirected(raw_path: bytes) -> bool:

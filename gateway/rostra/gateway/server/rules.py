@@ -22,6 +22,7 @@ class Rules:
         configured = ((name.encode("latin-1"), value.encode("latin-1")) for name, value in settings.response_headers.items())
         self.headers: tuple[Header, ...] = ((ACL_POLICY, settings.acl_default_policy.encode()), *configured)
         self._blocked = tuple(settings.block_endpoints)
+        self.blocks_paths = bool(self._blocked)
         self._writers = tuple(ipaddress.ip_network(network) for network in settings.allow_write_http_from)
         self.pages = WebPages(settings.web_origins, (settings.node_name,), settings.domains, read_only=settings.console.read_only)
 

@@ -1,4 +1,4 @@
-"""A catalog read that is answered without a task: at once, when a barrier or a question is answered, or when its answer changes."""
+"""A catalog read that is answered without a task: at once, when a barrier is answered, or when its answer changes."""
 
 from __future__ import annotations
 
@@ -124,22 +124,8 @@ class ViewRead(Struct, eq=False):
             self._answer(reading)
         elif self._may_block:
             self._loading = self._reply.door.spawn(self._load())
-        elif len(read.topics) > 1 or not self._reply.door.reads.reader.ask(read.topics[0], self._told, read.consistency):
+        else:
             self._answer(None)
-
-    def _told(self, outcome: Reading | RostraError | None) -> None:
-        """Takes the answer to a question about one service or node."""
-        if self._reply.is_gone:
-            return
-        try:
-            if not self._rights.is_current or isinstance(outcome, PermissionDenied):
-                self._answer(None)
-            elif isinstance(outcome, RostraError):
-                self.fail(outcome)
-            else:
-                self._answer(outcome)
-        except Exception as error:
-            self.fail(error)
 
     async def _load(self) -> None:
         """Gets the views, so that the query can be parked. One that stays in a task takes much more memory."""

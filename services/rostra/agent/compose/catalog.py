@@ -27,7 +27,7 @@ def build_catalog(assembly: Assembly) -> None:
     assembly.is_catalog_closed = lambda: bool(role.access.refusal)
     assembly.catalog_writer = role.near_writer
     assembly.catalog_topics = role.stream_servicer.questions
-    assembly.catalog_keys = role.near_keys
+    assembly.catalog_reads = role.small_reads
     assembly.catalog_lists = role.near_lists
     assembly.parts.append(role)
     if assembly.settings.admission.issues and not assembly.settings.roles.observer:

@@ -1,4 +1,7 @@
-"""Keys and short lists for several clients at once, each with its own token. None of them may fail or hold up the others."""
+"""Selects what is small enough for one step: a key, a short list of keys, a service with few instances, or a node.
+
+The gateway of this process calls it directly. ``GetKeys`` and the questions of Watch streams bring the same reads from other processes.
+"""
 
 from __future__ import annotations
 
@@ -8,19 +11,22 @@ from typing import Final
 from rostra.catalog.serving.key_reads import few_keys, get_key
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
-from rostra.catalog.store.visibility import sees_key
+from rostra.catalog.store.topic_types import topic_entries
+from rostra.catalog.store.visibility import CATALOG, sees_key, shows, visible_set
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
-from rostra.common.model.consistency import Consistency
+from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.keys import rule_prefix
+from rostra.common.model.small_reads import Found, FoundEntries, Wanted
+from rostra.common.model.topics import Topic, TopicKind
 
 MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of values in one answer, unless it has only one. So a client that takes only 4 MiB gets all values that it can take."""
 MAX_SHARED_BYTES: Final = 64 * 1024
 """A larger value or list would hold up the other clients."""
 MAX_LISTED: Final = 64
-"""Most keys of a short list."""
+"""Most keys of a short list, and most entries of a small service or node."""
 MAX_LOOKED_AT: Final = 512
 """An answer ends when its lists have looked at so many keys, which takes about a millisecond."""
 LIST_AS_KEYS: Final = 8
@@ -28,41 +34,67 @@ LIST_AS_KEYS: Final = 8
 
 
 class SmallReads:
-    """Answers ``GetKeys`` with tokens, and implements ``NearKeys`` for the gateway of this process."""
+    """Implements ``NearReads``."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._access = parts.access
         self._driver = parts.driver
         self._reads = FreshReads(parts)
 
+    def fresh_now(self, consistency: Consistency) -> Contact | None:
+        return self._reads.contact_after_wait(consistency) if self._reads.is_fresh(consistency) else None
+
+    def select(self, wanted: Wanted, secret: str) -> Found | None:
+        caller = self._access.caller_now(secret)
+        if caller is None:
+            return None
+        return self.entries(wanted, caller) if isinstance(wanted, Topic) else self._keys(wanted, caller)
+
     async def find(
         self, wanted: Sequence[bytes | KeyPrefix], tokens: Sequence[str], consistency: Consistency, timeout_s: float | None
     ) -> FoundKeys:
         await self._reads.wait(consistency, timeout_s)
-        state, total, looked_at = self._driver.state, 0, 0
+        total = looked_at = 0
         results: list[FoundKey | None] = []
         for each, caller in zip(wanted, map(self._access.caller_now, tokens), strict=True):
-            found: FoundKey | None = None
-            size = 0
-            if isinstance(each, bytes):
-                if caller is not None and sees_key(caller, each):
-                    found = get_key(state, each)
-                    size = 0 if found.record is None else len(each) + len(found.record.value)
-            elif caller is not None and self._lists_all(caller, each.prefix):
-                found = few_keys(state, each, MAX_LISTED)
-                looked_at += LIST_AS_KEYS + (MAX_LISTED if found is None else len(found.listed))
-                size = 0 if found is None else sum([len(record.key) + len(record.value) for record in found.listed])
-            if size > MAX_SHARED_BYTES:
-                found, size = None, 0
-            total += size
+            found = None if caller is None else self._keys(each, caller)
+            total += 0 if found is None else _size(found)
             if total > MAX_ANSWER_BYTES:
                 break
             results.append(found)
-            if looked_at >= MAX_LOOKED_AT:
-                break
+            if isinstance(each, KeyPrefix):
+                looked_at += LIST_AS_KEYS + (MAX_LISTED if found is None else len(found.listed))
+                if looked_at >= MAX_LOOKED_AT:
+                    break
         return FoundKeys(results, self._reads.contact_after_wait(consistency))
+
+    def entries(self, topic: Topic, caller: Caller) -> FoundEntries | None:
+        """What the caller may see of a service or node; None if it is large."""
+        state, name = self._driver.state, topic.name
+        store = state.store
+        is_service = topic.kind is TopicKind.SERVICE
+        if (len(store.instance_keys(name)) if is_service else len(store.services_on(name)) + len(store.checks_on(name))) > MAX_LISTED:
+            return None
+        entries = shown = topic_entries(store, state.topics, topic)
+        if self._access.is_on and visible_set(caller, CATALOG):
+            shown = [entry for entry in entries if shows(topic, entry, caller, store)]
+        return FoundEntries(state.topics.of(topic), tuple(shown), hides=len(shown) < len(entries))
+
+    def _keys(self, wanted: bytes | KeyPrefix, caller: Caller) -> FoundKey | None:
+        state, is_open = self._driver.state, not self._access.is_on
+        if isinstance(wanted, bytes):
+            found = get_key(state, wanted) if is_open or sees_key(caller, wanted) else None
+        else:
+            found = few_keys(state, wanted, MAX_LISTED) if is_open or self._lists_all(caller, wanted.prefix) else None
+        return found if found is not None and _size(found) <= MAX_SHARED_BYTES else None
 
     def _lists_all(self, caller: Caller, prefix: bytes) -> bool:
         """Only the rules decide. Otherwise the answer that a list is long would tell of hidden keys."""
         level = Level.LIST if self._access.key_list_policy else Level.READ
         return caller.permissions[Resource.KEY].allows_all(rule_prefix(prefix), level)
+
+
+def _size(found: FoundKey) -> int:
+    if found.record is not None:
+        return len(found.record.key) + len(found.record.value)
+    return sum([len(record.key) + len(record.value) for record in found.listed])

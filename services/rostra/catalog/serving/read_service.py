@@ -41,6 +41,15 @@ class FreshReads:
         if self._driver.awaits_restore:
             raise NotReady(RESTORING)
 
+    def is_fresh(self, consistency: Consistency) -> bool:
+        """Whether ``wait`` would return at once. A stale read also needs a state that has replayed the log since the start."""
+        driver = self._driver
+        if not driver.cluster_id or driver.awaits_restore:
+            return False
+        if consistency is Consistency.STALE:
+            return driver.is_caught_up(self._leadership.commit_index)
+        return 0 < self._reads.local_read_index(consistency) <= driver.applied.index
+
     async def caller(self, header: common_pb2.RequestHeader, consistency: Consistency = Consistency.DEFAULT) -> Caller:
         """Who the request acts for. By default, a right that was granted or revoked through any server counts at once."""
         if self._access.is_on:

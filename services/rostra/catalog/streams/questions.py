@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from rostra.catalog.driver.kept_answers import Keeper
 from rostra.catalog.driver.publisher import MAX_PART_BYTES, EncodedPart
 from rostra.catalog.driver.topic_parts import encode_entry
+from rostra.catalog.selection.small import SmallReads
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.store.topic_types import exists, normalized, topic_entries
-from rostra.catalog.store.visibility import limited, shows
+from rostra.catalog.store.topic_types import exists, normalized
+from rostra.catalog.store.visibility import limited
 from rostra.catalog.streams.watch_stream import SendPart, SendResumed
 from rostra.common.access.caller import Caller
 from rostra.common.model.access import ANONYMOUS_SECRET
@@ -19,9 +18,6 @@ from rostra.common.model.topics import ACCESS_TOPIC, NAMED, Topic, TopicKind
 from rostra.common.role_clients.messages import KeptNotice, SnapshotPart
 from rostra.v1 import catalog_stream_pb2
 from rostra.views.view import name_bytes
-
-MAX_ENTRIES: Final = 64
-"""A topic with more entries is subscribed: it is sent in parts, and after a change only what changed is read."""
 
 
 class SendPacked(SendPart, frozen=True):
@@ -34,6 +30,7 @@ class Questions:
     def __init__(self, parts: CatalogParts) -> None:
         self._driver = parts.driver
         self._access = parts.access
+        self._small = SmallReads(parts)
 
     @property
     def applied_index(self) -> int:
@@ -101,11 +98,6 @@ class Questions:
 
     def _content(self, topic: Topic, caller: Caller) -> SnapshotPart | None:
         """What the caller may see of a topic; None if the topic is large."""
-        state, name = self._driver.state, topic.name
-        store = state.store
-        is_service = topic.kind is TopicKind.SERVICE
-        if (len(store.instance_keys(name)) if is_service else len(store.services_on(name)) + len(store.checks_on(name))) > MAX_ENTRIES:
+        if (found := self._small.entries(topic, caller)) is None:
             return None
-        entries, visible_set = topic_entries(store, state.topics, topic), self._visible_set(topic, caller)
-        shown = tuple([entry for entry in entries if shows(topic, entry, caller, store)] if visible_set else entries)
-        return SnapshotPart(0, state.topics.of(topic), shown, visible_set=visible_set, hides=len(shown) < len(entries), once=True)
+        return SnapshotPart(0, found.index, found.entries, visible_set=self._visible_set(topic, caller), hides=found.hides, once=True)

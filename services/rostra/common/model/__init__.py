@@ -36,6 +36,7 @@
 ``consensus``      the replicated log as clients of ConsensusService see it
 ``first_index``    where a new log begins, so that indexes never fall
 ``topics``         the parts of the catalog that clients can watch; ``selections`` ask for pages; ``packed_instances`` encodes records
+``small_reads``    what a small read asks the catalog for, and what it gets
 ``wan_addresses``  nodes and services as other datacenters see them
 ``history``        whether views are of the log that the servers have now, or of one from before it was put back
 ``consistency``    how fresh a read must be

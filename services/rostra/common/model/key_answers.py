@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
-from typing import Protocol
 
 from msgspec import Struct
 
-from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.consistency import Contact
 from rostra.common.model.keys import KeyValue
 
 
@@ -34,16 +33,6 @@ class FoundKeys(Struct, frozen=True):
 
     keys: Sequence[FoundKey | None]
     contact: Contact
-
-
-class NearKeys(Protocol):
-    """The catalog of this process, which answers with its own records."""
-
-    async def find(
-        self, wanted: Sequence[bytes | KeyPrefix], tokens: Sequence[str], consistency: Consistency, timeout_s: float | None
-    ) -> FoundKeys:
-        """Reads each key or short list for its own token. Raises ``NoLeader`` after ``timeout_s``."""
-        ...
 
 
 class ListedKeys(Struct, frozen=True):

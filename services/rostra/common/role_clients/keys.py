@@ -10,11 +10,12 @@ from grpc import aio
 from msgspec import Struct
 
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix, ListedKeys, NearKeys
+from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix, ListedKeys
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Transaction, TransactionResult
 from rostra.common.model.packed_instances import LAYOUT, unpack_page
 from rostra.common.model.proto_keys import key_value_from_proto, transaction_result_from_proto, transaction_to_proto
 from rostra.common.model.selections import NearLists
+from rostra.common.model.small_reads import NearReads
 from rostra.common.role_clients.calls import Repeat, ServerChoice, ServerClient, converted
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.tracing.steps import TRACES, for_each
@@ -40,7 +41,7 @@ class KeyValueClient(ServerClient):
     stub = KeyValueServiceStub
 
     def __init__(
-        self, servers: ServerChoice | aio.Channel, datacenter: str = "", near: NearKeys | None = None, near_lists: NearLists | None = None
+        self, servers: ServerChoice | aio.Channel, datacenter: str = "", near: NearReads | None = None, near_lists: NearLists | None = None
     ) -> None:
         """``near`` and ``near_lists`` are the catalog behind ``servers``, if it is in this process."""
         super().__init__(servers, datacenter)

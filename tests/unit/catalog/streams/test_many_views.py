@@ -158,7 +158,7 @@ async def test_a_large_service_arrives_although_its_first_reader_gives_up(
     leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(topic_walks, "AT_ONCE", 0)
-    monkeypatch.setattr("rostra.catalog.streams.questions.MAX_ENTRIES", 0)
+    monkeypatch.setattr("rostra.catalog.selection.small.MAX_LISTED", 0)
     hub = add_hub(leader)
     with monkeypatch.context() as patch:
         patch.setattr("rostra.catalog.driver.topic_parts.TopicParts.load_step", lambda self: None)

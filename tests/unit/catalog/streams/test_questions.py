@@ -13,7 +13,7 @@ import dns.rcode
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.streams.questions import MAX_ENTRIES
+from rostra.catalog.selection.small import MAX_LISTED
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, AccessKind, Link, Policy, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.changes import CommandGroup
@@ -129,10 +129,10 @@ async def test_a_watch_goes_on_from_an_answer_and_misses_no_change(bench: Bench,
 
 
 async def test_a_large_service_is_subscribed_at_once(bench: Bench) -> None:
-    commands = [Registration(Node("n1", "10.0.0.1"), service=Service(f"{number}", "wide")) for number in range(MAX_ENTRIES + 1)]
+    commands = [Registration(Node("n1", "10.0.0.1"), service=Service(f"{number}", "wide")) for number in range(MAX_LISTED + 1)]
     for first in range(0, len(commands), 32):
         await bench.world.role.writes.write(CommandGroup(tuple(commands[first : first + 32])))
-    assert len(await bench.read("wide")) == MAX_ENTRIES + 1
+    assert len(await bench.read("wide")) == MAX_LISTED + 1
     assert bench.published == {"wide"}
 
 

@@ -66,7 +66,7 @@ async def test_a_known_read_acts_for_the_default_token_of_now(world: World, monk
     tokens, get, connection = [], world.keys.find, await world.connect()
     monkeypatch.setattr(world.keys, "find", lambda *arguments: tokens.append(TOKEN.get()) or get(*arguments))
     for default in ("first", "second", ""):
-        monkeypatch.setattr(world.role.door.guard, "_default_token", lambda default=default: default)
+        monkeypatch.setattr(world.role.door.guard, "default_token", lambda default=default: default)
         await statuses(connection, b"GET /v1/kv/a HTTP/1.1\r\nHost: test\r\n\r\n")
     assert tokens == ["first"] * 3 + ["second"] * 3 + [""] * 3
 

@@ -22,13 +22,13 @@ from rostra.gateway.api.base.rights import Right
 from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.request import Parameters, Request, check_namespace, check_partition
-from rostra.gateway.reads.key_get import KeyGet
+from rostra.gateway.reads.plain import KeyForm
 from rostra.gateway.reads.read import Read
 from rostra.gateway.settings import Limits
 
 T = TypeVar("T")
 Handler: TypeAlias = Callable[[Request], Awaitable[Answer | StreamedAnswer]]
-PrepareRead: TypeAlias = Callable[[Request], Read | KeyGet | None]
+PrepareRead: TypeAlias = Callable[[Request], Read | KeyForm | None]
 """Prepares a read from the request alone. Returns None if the request needs the handler."""
 Check: TypeAlias = Callable[[Request], None]
 

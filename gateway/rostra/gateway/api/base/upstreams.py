@@ -11,6 +11,7 @@ from rostra.common.access.operations import GossipOperation
 from rostra.common.model.authorities import Authorities
 from rostra.common.model.members import Member
 from rostra.common.model.processes import NodeProcess
+from rostra.common.model.small_reads import NearReads
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import CatalogClient
@@ -91,6 +92,8 @@ class Backends(Struct, frozen=True, kw_only=True):
     console: ConsoleClient
     snapshots: SnapshotClient
     secrets: SecretsClient
+    near: NearReads | None = None
+    """The catalog, if it is in this process."""
     acl: AccessClient | None = None
     """None: this process has no ``acl`` block, and no routes for access control."""
     callers: Callers | None = None

@@ -27,6 +27,12 @@ def key_of(request: Request) -> bytes:
     return (unquote_to_bytes(raw) if b"%" in raw else raw)[len(PREFIX) :]
 
 
+def plain_key(raw_path: bytes) -> bytes | None:
+    """The key or prefix in the path; None if it has empty, ``.`` or ``..`` segments, so that a read may have to try its clean form."""
+    path = unquote_to_bytes(raw_path) if b"%" in raw_path else raw_path
+    return path[len(PREFIX) :] if clean_path(path) == path else None
+
+
 def with_clean_key(request: Request) -> Request | None:
     """The request for the name without empty, ``.`` and ``..`` segments. None if the name has none, or if nothing of it remains."""
     path = PREFIX + key_of(request)

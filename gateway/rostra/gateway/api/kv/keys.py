@@ -1,7 +1,7 @@
 """``/v1/kv``: https://developer.hashicorp.com/consul/api-docs/kv
 
-Reads that do not block ask the catalog: ``key_gets`` for single keys and short lists, ``key_lists`` for other lists. Blocking queries use
-the views, which have only keys that somebody watches.
+Reads that do not block ask the catalog: ``server/plain_reads`` for single keys and short lists, ``key_lists`` for other lists. Blocking
+queries use the views, which have only keys that somebody watches.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from contextlib import suppress
 from functools import partial
 
 from rostra.common.access.levels import Resource
-from rostra.common.model.key_answers import KeyPrefix
-from rostra.common.model.keys import KeyOperation
+from rostra.common.model.keys import SMALL_VALUE_BYTES, KeyOperation
+from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.gateway.api.base.rights import READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, JSON_TYPE, PAYLOAD_TYPE, TEXT_TYPE, UNKNOWN_NAME, Route
@@ -20,13 +20,12 @@ from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
 from rostra.gateway.api.kv import watched
 from rostra.gateway.api.kv.key_lists import list_keys
-from rostra.gateway.api.kv.key_requests import delete_operation, is_list, key_of, put_operation, required_key, separator_of, with_clean_key
+from rostra.gateway.api.kv.key_requests import delete_operation, is_list, put_operation, required_key, separator_of, with_clean_key
 from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.render import is_pretty
 from rostra.gateway.http.request import READ_PARAMETERS, ReadOptions, Request, check_read_parameters
-from rostra.gateway.reads.anonymous import needs_token_below
-from rostra.gateway.reads.key_get import KeyGet
+from rostra.gateway.reads.plain import KeyForm
 from rostra.gateway.reads.read import Read
 from rostra.views.reader import Outcome
 
@@ -56,21 +55,14 @@ class KeyEndpoints(Subject):
                   command=delete, rights_if=(lambda request: "recurse" in request.parameters, (Right(Resource.KEY, WRITE, On.BELOW),))),
         ]  # fmt: skip
 
-    def read(self, request: Request) -> KeyGet | Read | None:
+    def read(self, request: Request) -> KeyForm | Read | None:
         """Prepares the read of a key or a whole list, or a blocking read, of this datacenter. Returns None for others."""
-        options = self._options(request)
+        options, parameters = self._options(request), request.parameters
         if options.index:
             return self._catalog.read(watched.keys, request)
-        if self._other(request) or with_clean_key(request):
+        if self._other(request) or (("limit" in parameters or "start-after" in parameters) and is_list(parameters)):
             return None
-        parameters = request.parameters
-        if not is_list(parameters):
-            return self._get(request, options)
-        if "limit" in parameters or "start-after" in parameters or needs_token_below(request.rights.caller, key_of(request)):
-            return None
-        names_only = "keys" in parameters
-        prefix = KeyPrefix(key_of(request), names_only, separator_of(parameters) if names_only else b"")
-        return KeyGet(prefix, options.consistency, is_raw=False, pretty=is_pretty(request, self._settings))
+        return self._form(request, options)
 
     async def get(self, request: Request) -> Answer | StreamedAnswer:
         """All reads."""
@@ -96,14 +88,24 @@ class KeyEndpoints(Subject):
             return await list_keys(
                 self._backends.keys.of(datacenter), request, options.consistency, pretty=is_pretty(request, self._settings)
             )
-        get = self._get(request, options)
-        found = await self._backends.keys.of(datacenter).find((get.key,), get.consistency)
-        assert found.keys[0] is not None, "only a request with tokens leaves keys out"
-        return get.answer(found.keys[0], found.contact)
+        key = required_key(request)
+        found = await self._backends.keys.of(datacenter).find((key,), options.consistency)
+        result = found.keys[0]
+        assert result is not None, "only a request with tokens leaves keys out"
+        if result.record is not None and len(result.record.value) > SMALL_VALUE_BYTES:
+            await begin_request()  # it takes up to 50 ms to encode
+        return self._form(request, options).answer(key, result, found.contact)
 
-    def _get(self, request: Request, options: ReadOptions) -> KeyGet:
-        pretty, is_raw = is_pretty(request, self._settings), "raw" in request.parameters
-        return KeyGet(required_key(request), options.consistency, is_raw=is_raw, pretty=pretty)
+    def _form(self, request: Request, options: ReadOptions) -> KeyForm:
+        parameters = request.parameters
+        return KeyForm(
+            consistency=options.consistency,
+            pretty=is_pretty(request, self._settings),
+            is_raw="raw" in parameters,
+            is_list=is_list(parameters),
+            names_only="keys" in parameters,
+            separator=separator_of(parameters) if "keys" in parameters else b"",
+        )
 
     def _written(self, request: Request, _: KeyOperation, outcome: Outcome) -> Answer:
         """The answer is ``true`` with the index of the write, or ``false`` with the reason."""

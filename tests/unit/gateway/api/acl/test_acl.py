@@ -12,8 +12,8 @@ import pytest
 
 from rostra.common.model.access import READ_ONLY_POLICY
 from rostra.gateway.api.acl.records import NO_TIME, format_time, parse_time
-from rostra.gateway.http.request import Parameters, Request
-from rostra.gateway.http.request_token import request_token
+from rostra.gateway.http.request import Parameters
+from rostra.gateway.http.request_token import token_in
 from tests.support.waiting import until
 
 from ...conftest import World
@@ -98,7 +98,7 @@ def test_times_are_exact_to_the_nanosecond() -> None:
     ],
 )
 def test_the_token_of_a_request_has_three_places(query: str, headers: dict[str, str], token: str) -> None:
-    assert request_token(Request(parameters=Parameters(query), headers=headers)) == token
+    assert token_in(Parameters(query), headers) == token
 
 
 async def test_the_read_only_policy_is_there_before_and_after_its_first_use(guarded: World) -> None:

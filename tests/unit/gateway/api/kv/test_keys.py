@@ -288,7 +288,7 @@ async def test_tokens_share_a_call_and_a_large_value_holds_up_no_other_token(wor
     connections, go_on = [await world.connect() for _ in range(4)], asyncio.Event()
     shared, find = [], world.keys.find
 
-    async def slow_alone(keys, consistency, tokens):
+    async def slow_alone(keys, consistency, tokens=()):
         shared.append(tokens) if tokens else await go_on.wait()
         return await find(keys, consistency, tokens)
 

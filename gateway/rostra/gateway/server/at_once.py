@@ -1,0 +1,93 @@
+"""Answers a small read from the catalog of this process straight from the bytes of the request (docs/design/gateway.md).
+
+For a request with known headers, route and query, the steps of a ``Cycle`` would decide the same each time: no rule refuses it, and it has
+this form. So the memo keeps that decision. Only the name, the token and the trace differ. The catalog checks the rights of each request.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.rpc.rates import Rates
+from rostra.common.tracing.steps import is_recording
+from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, accept
+from rostra.gateway.http.answer import KEEPS, LENGTH, Date, encode_head, with_request_id
+from rostra.gateway.http.browsers import is_from_browser
+from rostra.gateway.http.compression import LARGE_BYTES, MIN_BYTES, accepts_gzip, compressed_now
+from rostra.gateway.http.request_token import TOKEN_KEY, token_in
+from rostra.gateway.reads.plain import Form, KeyForm
+from rostra.gateway.server.guard import Guard
+from rostra.gateway.server.plain_reads import PlainReads
+from rostra.gateway.server.request_log import RequestLog
+from rostra.gateway.server.router import Head, Router
+from rostra.gateway.server.rules import Rules
+
+NOWHERE: Final = -1
+
+
+class Decision(Struct, frozen=True):
+    """What headers, route and query decide. A place is that of a header among those whose values may differ, or ``NOWHERE``."""
+
+    form: Form
+    gzip: bool
+    secret: str
+    """The token of the request, if it has no place."""
+    token_place: int
+    id_place: int
+    parent_place: int
+
+
+class AtOnce:
+    """The short way of one door. Whatever it does not answer takes the usual steps."""
+
+    def __init__(self, plain: PlainReads, router: Router, guard: Guard, rules: Rules, rates: Rates, log: RequestLog, date: Date) -> None:
+        self._plain = plain
+        self._router = router
+        self._guard = guard
+        self._rules = rules
+        self._rates = rates
+        self._log = log
+        self._date = date
+
+    def decide(self, head: Head, varying: Sequence[str]) -> Decision | None:
+        """The decision for all requests that differ from this one only in the name, and in the values of the ``varying`` headers. None if
+        a rule may refuse some of them, or if no such request has had a form yet."""
+        headers, parameters = head.headers, head.parameters
+        if parameters is None or self._rules.blocks_paths or is_from_browser(headers) or (form := self._router.form(head)) is None:
+            return None
+        token, request_id, parent = (varying.index(each) if each in varying else NOWHERE for each in (TOKEN_KEY, ID_KEY, PARENT_KEY))
+        if (ID_KEY in headers and request_id == NOWHERE) or (PARENT_KEY in headers and parent == NOWHERE):
+            return None
+        gzip = accepts_gzip(headers.get("accept-encoding", ""))
+        if token == NOWHERE or parameters.get("token"):
+            return Decision(form, gzip, token_in(parameters, headers), NOWHERE, request_id, parent)
+        return Decision(form, gzip, "", token, request_id, parent)
+
+    def response(self, decision: Decision, name: bytes, values: Sequence[bytes]) -> bytes:
+        """The whole response, for a connection that stays open. Empty if the request has to take the usual steps."""
+        if self._rates.is_on or self._log.is_enabled() or is_recording():
+            return b""
+        form = decision.form
+        given = decision.secret if decision.token_place == NOWHERE else values[decision.token_place].decode()
+        secret = given or self._guard.default_token()
+        try:
+            if isinstance(form, KeyForm):
+                answer = self._plain.keys_now(form, name, secret) if name or form.is_list else None
+            else:
+                rights = self._guard.rights_now(secret)
+                answer = None if rights is None else self._plain.name_now(form, name.decode(), secret, rights)
+        except Exception:  # the usual steps meet the defect again, and report it
+            return b""
+        if answer is None or len(answer.body) >= LARGE_BYTES:
+            return b""
+        if decision.gzip and len(answer.body) >= MIN_BYTES:
+            answer = compressed_now(answer)
+        start = encode_head(answer.status, (*answer.headers, *self._rules.headers), self._date.now(), LENGTH % len(answer.body), KEEPS)
+        if decision.id_place != NOWHERE or decision.parent_place != NOWHERE:
+            request_id = "" if decision.id_place == NOWHERE else values[decision.id_place].decode()
+            if trace := accept(request_id, "" if decision.parent_place == NOWHERE else values[decision.parent_place].decode()):
+                start = with_request_id(start, trace)
+        return start + answer.body

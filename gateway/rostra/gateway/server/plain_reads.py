@@ -1,0 +1,234 @@
+"""Small reads without a view or a task: keys, short lists of keys, and the first reads of a service or node (docs/architecture.md).
+
+The catalog selects the records with the rights of the token, and the form of the read translates them. A catalog in this process that is
+fresh enough answers within the call. Otherwise the read takes one exchange: a name is a question of the hub, which keeps the answer for an
+outage, and the keys of one turn of the event loop share a call. A task takes over what is large or refused.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Sequence
+from functools import partial
+from itertools import chain, islice
+from typing import Any, Final, Protocol, TypeAlias
+
+from msgspec import Struct
+
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix
+from rostra.common.model.keys import rule_name, rule_prefix
+from rostra.common.model.small_reads import FoundEntries, NearReads
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.role_clients.keys import KeyValueClient
+from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.time_slices import begin_request, may_begin_request
+from rostra.common.tracing.steps import TRACES, is_recording
+from rostra.errors import PermissionDenied, RostraError
+from rostra.gateway.api.kv.key_requests import plain_key
+from rostra.gateway.http.answer import Answer
+from rostra.gateway.reads.large_lists import is_for_size
+from rostra.gateway.reads.plain import LONGEST_NAME, Form, KeyForm, NameForm
+from rostra.gateway.reads.reads import Reads
+from rostra.gateway.reads.slices import SMALL
+from rostra.gateway.server.router import Head
+from rostra.views import answer as first
+from rostra.views.callers import EVERYBODY, RecoveryRights, Rights
+from rostra.views.metrics import count_request
+from rostra.views.reader import Reading
+from rostra.views.topic_resolver import is_node_id
+
+MAX_KEYS: Final = 1024
+"""Keys in one call."""
+MAX_KEY_BYTES: Final = 512 * 1024
+"""Bytes of all keys and tokens in one call."""
+
+
+class Asker(Protocol):
+    """The cycle of a request."""
+
+    head: Head
+    is_gone: bool
+    trace: str
+
+    def send(self, answer: Answer) -> None: ...
+
+    def fail(self, error: Exception) -> None: ...
+
+    def answer_in_task(self) -> None: ...
+
+
+class _Asked(Struct, frozen=True):
+    """A read of keys that waits for the catalog."""
+
+    cycle: Asker
+    form: KeyForm
+    rights: Rights
+
+
+_Question: TypeAlias = tuple[bytes | KeyPrefix, str]
+"""What is asked for, and the token."""
+_Batch: TypeAlias = dict[_Question, list[_Asked]]
+_Line: TypeAlias = tuple[Consistency, bool]
+"""The consistency of a batch, and whether it has lists. Keys do not wait behind lists."""
+
+
+class PlainReads:
+    """The small reads of one door. ``near`` is the catalog, if it is in this process."""
+
+    def __init__(
+        self, reads: Reads, keys: KeyValueClient, near: NearReads | None, spawn: Callable[[Coroutine[Any, Any, None]], object]
+    ) -> None:
+        self._reads = reads
+        self._reader = reads.reader
+        self._keys = keys
+        self._near = near
+        self._spawn = spawn
+        self._filling: dict[_Line, _Batch] = {}
+        """The next batch of each line that has a call in progress."""
+
+    def begin(self, cycle: Asker, form: Form, secret: str, rights: Rights) -> bool:
+        """Answers a request, now or later. Returns False, and does nothing, if it needs a view or a task. Raises ``PermissionDenied``."""
+        if isinstance(form, KeyForm):
+            return self._read_keys(cycle, form, secret, rights)
+        return self._read_name(cycle, form, secret, rights)
+
+    # A service or node
+
+    def name_now(self, form: NameForm, name: str, secret: str, rights: Rights) -> Answer | None:
+        """The answer to the first read of a name, if the catalog of this process can give it within the call. A stale read is left to the
+        views: they may lag, and it never goes back."""
+        near, first_reads = self._near, self._reads.first_reads
+        topic = Topic(form.kind, name, rights.visible.get(form.kind, ""))
+        if near is None or first_reads.was_read(topic) or form.consistency is Consistency.STALE or not self._is_plain(form, topic, rights):
+            return None
+        contact = near.fresh_now(form.consistency)
+        found = contact and near.select(Topic(form.kind, name.lower()), secret)
+        if contact is None or not isinstance(found, FoundEntries) or not (len(found.entries) <= SMALL or may_begin_request()):
+            return None
+        view = first.Answer(topic, index=found.index, entries=found.entries)
+        view.hides = found.hides
+        answer = form.answer(topic, view, contact, rights)
+        first_reads.note(topic)
+        count_request()
+        return answer
+
+    def _read_name(self, cycle: Asker, form: NameForm, secret: str, rights: Rights) -> bool:
+        if self._near is None:
+            topic = Topic(form.kind, cycle.head.tail, rights.visible.get(form.kind, ""))
+            tell = partial(self._told, cycle, form, topic, rights)
+            return self._is_plain(form, topic, rights) and self._reader.ask(topic, tell, form.consistency)
+        if (answer := self.name_now(form, cycle.head.tail, secret, rights)) is not None:
+            cycle.send(answer)
+        return answer is not None
+
+    def _is_plain(self, form: NameForm, topic: Topic, rights: Rights) -> bool:
+        """False if views have answered this read: their index may be below that of the topic, and an index never falls."""
+        if not 0 < len(topic.name) <= LONGEST_NAME or (form.kind is TopicKind.NODE and is_node_id(topic.name)):
+            return False
+        return not isinstance(rights, RecoveryRights) and not self._reads.results.has_answered(((topic,), form.lookup.key, form.text))
+
+    def _told(self, cycle: Asker, form: NameForm, topic: Topic, rights: Rights, outcome: Reading | RostraError | None) -> None:
+        if cycle.is_gone:
+            return
+        try:
+            if outcome is None or not rights.is_current or isinstance(outcome, PermissionDenied):
+                cycle.answer_in_task()
+            elif isinstance(outcome, RostraError):
+                self._fail_name(cycle, form, outcome)
+            elif len(view := outcome.views[0]) <= SMALL or (not view.lasts and may_begin_request()):
+                cycle.send(form.answer(topic, view, outcome.contact, rights))
+            else:
+                cycle.answer_in_task()
+        except Exception as error:
+            cycle.fail(error)
+
+    def _fail_name(self, cycle: Asker, form: NameForm, error: RostraError) -> None:
+        if is_for_size(error, form.consistency, self._reader.contact):
+            cycle.answer_in_task()
+        else:
+            cycle.send(self._reads.failed_answer(error))
+
+    # Keys
+
+    def keys_now(self, form: KeyForm, name: bytes, secret: str) -> Answer | None:
+        """The answer, if the catalog of this process can give it within the call."""
+        near = self._near
+        if near is None or (form.is_list and not may_begin_request()) or (contact := near.fresh_now(form.consistency)) is None:
+            return None
+        wanted = form.wanted(name)
+        if not isinstance(found := near.select(wanted, secret), FoundKey):
+            return None
+        count_request()
+        return form.answer(wanted, found, contact)
+
+    def _read_keys(self, cycle: Asker, form: KeyForm, secret: str, rights: Rights) -> bool:
+        name = plain_key(cycle.head.raw_path)
+        if name is None or not (name or form.is_list):
+            return False
+        needs_span = cycle.trace and is_recording()
+        if self._near is not None and not needs_span and (answer := self.keys_now(form, name, secret)) is not None:
+            cycle.send(answer)
+            return True
+        if rights is not EVERYBODY:  # so a refusal needs no server
+            if not form.is_list:
+                rights.caller.require(Resource.KEY, Level.READ, rule_name(name))
+            elif not rights.caller.permissions[Resource.KEY].allows_all(rule_prefix(name), Level.READ):
+                return False
+        line = (form.consistency, form.is_list)
+        if (batch := self._filling.get(line)) is None:
+            batch = self._filling[line] = {}
+            self._spawn(self._ask(line))
+        batch.setdefault((form.wanted(name), secret), []).append(_Asked(cycle, form, rights))
+        return True
+
+    async def _ask(self, line: _Line) -> None:
+        """Asks until the batch is answered, and then for the reads that came meanwhile. A call begins after its reads have arrived, so
+        its answer is fresh enough for each of them."""
+        batch: _Batch = {}
+        try:
+            while batch or self._filling[line]:
+                if not batch:
+                    batch, self._filling[line] = self._filling[line], {}
+                questions = _first(batch)
+                wanted, tokens = zip(*questions, strict=True)
+                TRACES.set([asked.cycle.trace for each in questions for asked in batch[each] if asked.cycle.trace][:MAX_KEYS])
+                with acting_for(tokens[0]):
+                    found = await self._keys.find(wanted, line[0], tokens)
+                await _answer(batch, questions, found)
+                await asyncio.sleep(0)  # pipelined requests join at once, and would hold the loop
+        except Exception as error:
+            # Requests that came meanwhile would meet the same error, after the same time again.
+            for asked in chain(*batch.values(), *self._filling.pop(line).values()):
+                asked.cycle.fail(error)
+        else:
+            del self._filling[line]
+
+
+async def _answer(batch: _Batch, questions: Sequence[_Question], found: FoundKeys) -> None:
+    """Answers the reads for which the catalog has a result, and removes them from ``batch``."""
+    for question, result in zip(questions, found.keys, strict=False):
+        for asked in batch.pop(question):
+            cycle = asked.cycle
+            if asked.form.is_list and not may_begin_request():
+                await begin_request()
+            if cycle.is_gone:
+                continue
+            try:
+                if result is None or not asked.rights.is_current:
+                    cycle.answer_in_task()
+                else:
+                    cycle.send(asked.form.answer(question[0], result, found.contact))
+            except Exception as error:  # a defect affects only the request that met it, not the others in the batch
+                cycle.fail(error)
+
+
+def _first(batch: _Batch) -> list[_Question]:
+    """The questions for the next call: at least one, and as many as it takes."""
+    questions, size = list(islice(batch, MAX_KEYS)), 0
+    for number, (key, secret) in enumerate(questions):
+        size += len(secret) + (len(key) if isinstance(key, bytes) else len(key.prefix) + len(key.separator))
+        if size > MAX_KEY_BYTES:
+            return questions[: max(1, number)]
+    return questions
