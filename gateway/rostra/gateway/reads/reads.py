@@ -167,6 +167,8 @@ class Reads:
         """Returns the answer once it is due, or at once if it may not block. An error becomes an answer with the same headers."""
         read = read.at(self.reader.contact)
         try:
+            if read.is_cached:
+                self.reader.subscribe(read.topics)
             if answer := await self.first_answer(read):
                 return answer
             reading = await self.reader.read(read.topics, read.consistency)

@@ -44,9 +44,9 @@ GRPC = {
 """The kinds that each method reads."""
 
 FIRST_WAY = {
-    ("server", SMALL): {"instances": "local", "key": "local", "folder": "local asks", "other": "local subscribes"},
+    ("server", SMALL): {"instances": "local", "key": "local", "folder": "local", "other": "local subscribes"},
     ("client", SMALL): {"instances": "asks", "key": "asks", "folder": "asks", "other": "asks subscribes"},
-    ("server", LARGE): {"other": "local asks"},
+    ("server", LARGE): {"other": "local"},
     ("client", LARGE): {"instances": "asks subscribes", "other": "asks"},
 }
 """The ways that a first read may take (``Tap.way``)."""
