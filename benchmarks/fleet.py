@@ -22,6 +22,9 @@ from fleet_load import Connection, Door, Http, Request, Sender, send_all, sender
 from fleet_operations import Draw, Names, Traffic, unasked_names, watched, with_gzip
 
 REST_S: Final = 3.0
+MOST_REST: Final = 0.05
+"""A fleet that uses a larger share of a core still works on the data that were stored. That must not be taken from its rows."""
+SETTLE_S: Final = 60.0
 CHANGES_A_SECOND: Final = 50
 CONNECTIONS: Final = 16
 ROUNDS: Final = 15
@@ -69,12 +72,13 @@ async def prepare(side: Side) -> None:
     if fleet.access:  # the agents of a fleet have seen its tokens before
         for door in (fleet.door(), fleet.door(of_leader=True)):
             await send_all(door, (traffic.read_key(token % data.TEAMS, token=token) for token in range(data.TOKENS)), CONNECTIONS)
-    shares = []
-    for _ in range(3):
+    shares = list[float]()
+    while len(shares) < 3 or (min(shares) > MOST_REST and len(shares) < SETTLE_S * 3 / REST_S):
         before = fleet.processor_s()
         await asyncio.sleep(REST_S / 3)
         shares.append((fleet.processor_s() - before) / (REST_S / 3))
     side.rest = min(shares)
+    print(f"{fleet.name}: at rest after {len(shares)} windows, with {side.rest:.1%} of a core", flush=True)
 
 
 async def keep_at_leader(side: Side, settings: Mapping[str, object] | None = None) -> None:

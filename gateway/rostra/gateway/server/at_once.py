@@ -26,6 +26,8 @@ from rostra.gateway.server.router import Head, Router
 from rostra.gateway.server.rules import Rules
 
 NOWHERE: Final = -1
+MAX_NAMES: Final = 4096
+"""A full table of names is emptied."""
 
 
 class Decision(Struct, frozen=True):
@@ -51,6 +53,8 @@ class AtOnce:
         self._rates = rates
         self._log = log
         self._date = date
+        self._of_views: set[bytes] = set()
+        """Services and nodes that were read before. A further attempt would only make their repeated reads slower."""
 
     def decide(self, head: Head, varying: Sequence[str]) -> Decision | None:
         """The decision for all requests that differ from this one only in the name, and in the values of the ``varying`` headers. None if
@@ -68,9 +72,9 @@ class AtOnce:
 
     def response(self, decision: Decision, name: bytes, values: Sequence[bytes]) -> bytes:
         """The whole response, for a connection that stays open. Empty if the request has to take the usual steps."""
-        if self._rates.is_on or self._log.is_enabled() or is_recording():
-            return b""
         form = decision.form
+        if (name in self._of_views and not isinstance(form, KeyForm)) or self._rates.is_on or self._log.is_enabled() or is_recording():
+            return b""
         given = decision.secret if decision.token_place == NOWHERE else values[decision.token_place].decode()
         secret = given or self._guard.default_token()
         try:
@@ -79,6 +83,8 @@ class AtOnce:
             else:
                 rights = self._guard.rights_now(secret)
                 answer = None if rights is None else self._plain.name_now(form, name.decode(), secret, rights)
+                if answer is None:
+                    self._leave_to_views(name)
         except Exception:  # the usual steps meet the defect again, and report it
             return b""
         if answer is None or len(answer.body) >= LARGE_BYTES:
@@ -91,3 +97,8 @@ class AtOnce:
             if trace := accept(request_id, "" if decision.parent_place == NOWHERE else values[decision.parent_place].decode()):
                 start = with_request_id(start, trace)
         return start + answer.body
+
+    def _leave_to_views(self, name: bytes) -> None:
+        if len(self._of_views) >= MAX_NAMES:
+            self._of_views.clear()
+        self._of_views.add(name)

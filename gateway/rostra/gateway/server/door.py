@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Final, Protocol
 
 from rostra.common.model.consistency import Consistency
@@ -100,6 +100,7 @@ class Door:
         self._connections: set[Member] = set()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._sweeper: asyncio.TimerHandle | None = None
+        self._steps: list[Callable[[], None]] = []
 
     @property
     def connections(self) -> int:
@@ -109,6 +110,17 @@ class Door:
     def cached_response(self, read: Read, barrier: Barrier | None = None) -> bytes:
         """The whole response, for a connection that stays open, if it needs no waiting; else empty bytes."""
         return self.reads.cached_response(read, barrier, self.date.now(), self.rules.headers)
+
+    def at_end_of_turn(self, step: Callable[[], None]) -> None:
+        """Calls ``step`` after the requests of this turn of the event loop are read. All steps share one callback."""
+        if not self._steps:
+            asyncio.get_running_loop().call_soon(self._end_turn)
+        self._steps.append(step)
+
+    def _end_turn(self) -> None:
+        steps, self._steps = self._steps, []
+        for step in steps:
+            step()
 
     def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         """Starts a task that the door owns. It is cancelled when the door closes."""

@@ -33,7 +33,7 @@ TRY_EVERY: Final = 32
 UNUSUAL: Final = frozenset({"transfer-encoding", "expect", "upgrade"})
 """Requests with these headers are always parsed."""
 
-_LINE: Final = re.compile(rb"(GET|PUT|DELETE) (/[A-Za-z0-9/._~!$&'()*+,;=:@-]*(?:\?[A-Za-z0-9/._~!$&'()*+,;=:@%-]*)?) HTTP/1\.1")
+_LINE: Final = re.compile(rb"(?:GET|PUT|DELETE) /[A-Za-z0-9/._~!$&'()*+,;=:@-]*(?:\?[A-Za-z0-9/._~!$&'()*+,;=:@%-]*)? HTTP/1\.1")
 _VARYING: Final = re.compile(rb"\r\n((?i:traceparent|tracestate|x-request-id|x-consul-token)): ([!-~]+)(?=\r\n)")
 _NAME: Final = rb"(?:[\w:@-][\w.:@-]*/)*(?:[\w:@-][\w.:@-]*)?"
 """It needs no decoding, and has no empty segment or one that begins with a dot."""
@@ -84,10 +84,14 @@ class Memo:
         if may_answer and small and decision and self._at_once and (response := self._at_once.response(decision, small[2], values)):
             return response
         known = self._headers.get(key) or self._headers.get(key := data[line:end])
-        if known is None or len(data) - end != known.length or (request := _LINE.fullmatch(data, 0, line)) is None:
+        if known is None or len(data) - end != known.length or not (decision or _LINE.fullmatch(data, 0, line)):
             return None
-        headers = {**known.by_name, **dict(zip(known.varying, map(bytes.decode, values), strict=True))} if known.varying else known.by_name
-        head = self._make_head(request[1].decode(), request[2], headers)
+        headers = known.by_name
+        if known.varying:
+            headers = dict(headers)
+            headers.update(zip(known.varying, map(bytes.decode, values), strict=False))
+        method, target, _ = data[:line].split(b" ")
+        head = self._make_head(method.decode(), target, headers)
         if small and self._at_once and not decision and isinstance(key, tuple) and (decision := self._at_once.decide(head, known.varying)):
             _keep(self._decisions, (key, small[1], small[3]), decision)
         is_of_keys = small and small[1] == KEYS  # the short way is quicker than a known head

@@ -81,6 +81,8 @@ class HttpProtocol(asyncio.Protocol):
         self._is_starting = False
         self._sent_ahead = 0
         """Bytes of the current answer that were sent before it was known."""
+        self._due = b""
+        """A response that waits for the end of the turn."""
         # The request that is being received
         self._held = b""
         """A blocking query that waits for its turn, not yet parsed."""
@@ -158,6 +160,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def close(self) -> None:
         """Closes the connection after what was written."""
+        self._write_due()
         self.transport.close()
 
     # Bytes in
@@ -178,6 +181,8 @@ class HttpProtocol(asyncio.Protocol):
             self._take(data)
 
     def _take(self, data: bytes) -> None:
+        if self._due:
+            self._write_due()
         if self._is_deaf:
             return
         self._is_active = True
@@ -189,7 +194,8 @@ class HttpProtocol(asyncio.Protocol):
             elif isinstance(known, bytes):
                 self._misses = 0
                 self.door.answered["memo"] += 1
-                self.write(known)
+                self._due = known
+                self.door.at_end_of_turn(self._write_due)
             else:
                 head, body = known
                 self._misses = 0
@@ -239,6 +245,7 @@ class HttpProtocol(asyncio.Protocol):
         """The client sends no more, but may still read. Requests in progress are answered, unless the current one is parked or has a
         streamed answer: such a client is mostly gone for good."""
         self._take_held()
+        self._write_due()
         current = self._current
         if current is None or self._in_message or current.has_no_end:
             return False
@@ -445,6 +452,12 @@ class HttpProtocol(asyncio.Protocol):
             data, self._sent_ahead = data[self._sent_ahead :], 0
         if not self.transport.is_closing():
             self.transport.write(data)
+
+    def _write_due(self) -> None:
+        """The responses of a turn are sent one right after the other. Sent singly, each would have to wake its client."""
+        due, self._due = self._due, b""
+        if due and not self.transport.is_closing():
+            self.transport.write(due)
 
     async def drain(self) -> None:
         """Waits while the client has too much to read."""
