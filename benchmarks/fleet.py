@@ -63,7 +63,7 @@ class Side:
 
 
 async def prepare(side: Side) -> None:
-    """Creates a session for each 100 keys, passes each TTL check, uses each token once, and measures the rest."""
+    """Creates a session for each 100 keys, passes each TTL check, uses each token, and measures the rest."""
     fleet, traffic = side.fleet, side.traffic()
     creations = (traffic.create_session() for _ in range(data.KEYS // 100))
     await send_all(fleet.door(), creations, CONNECTIONS, lambda answer: side.sessions.append(json.loads(answer.body)["ID"]))
@@ -72,6 +72,8 @@ async def prepare(side: Side) -> None:
     if fleet.access:  # the agents of a fleet have seen its tokens before
         for door in (fleet.door(), fleet.door(of_leader=True)):
             await send_all(door, (traffic.read_key(token % data.TEAMS, token=token) for token in range(data.TOKENS)), CONNECTIONS)
+            reads = (traffic.http("GET", "/v1/health/service/consul", token=token) for token in range(data.TOKENS))
+            await send_all(door, reads, CONNECTIONS)  # at rostra's servers, a key does not introduce its token to the gateway
     shares = list[float]()
     while len(shares) < 3 or (min(shares) > MOST_REST and len(shares) < SETTLE_S * 3 / REST_S):
         before = fleet.processor_s()
