@@ -23,6 +23,7 @@ from .layouts import Replicas, SplitServer
 from .machine import Machine
 from .mode import Mode
 from .services import FIRST_PORT, Services
+from .subject import runs_other
 
 START_LIMIT_S: Final = 60.0
 SERVER_ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
@@ -215,7 +216,8 @@ class Fleet:
             return [*found, f"-bootstrap-expect={len(here)}"]
 
         apart = () if self.mode.processes != 6 else SERVER_ROLES if is_server else CLIENT_ROLES
-        return self._kinds[name](self._hosts(name), self._program, self._folder, flags, apart, is_far=is_far)
+        program = self._program if runs_other(is_server=is_server) else None
+        return self._kinds[name](self._hosts(name), program, self._folder, flags, apart, is_far=is_far)
 
     def _trust(self, owner: str, *, is_server: bool, is_far: bool) -> list[str]:
         """The flags for admission and access control."""

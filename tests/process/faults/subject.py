@@ -16,3 +16,8 @@ def other_rostra() -> Program | None:
     if version := os.environ.get("ROSTRA_FAULTS_VERSION"):
         return prepared_version(version)
     return None
+
+
+def runs_other(*, is_server: bool) -> bool:
+    """With ``ROSTRA_FAULTS_ONLY=servers`` or ``clients``, only these run the other rostra, as during an upgrade."""
+    return {"": True, "servers": is_server, "clients": not is_server}[os.environ.get("ROSTRA_FAULTS_ONLY", "")]
