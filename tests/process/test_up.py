@@ -1,8 +1,9 @@
-"""``rostra up``: six processes with one command, and none after it."""
+"""``rostra up``: six processes or a cluster with one command, and none after it."""
 
 from __future__ import annotations
 
 import os
+import re
 import signal
 import socket
 from collections.abc import Callable, Iterator
@@ -11,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from rostra.cli.main import main
 from tests.support.ports import Ports
 from tests.support.system import has_ended
 from tests.support.waiting import eventually
@@ -75,3 +77,40 @@ def test_a_process_that_cannot_start_ends_all(up: Up) -> None:
     starter.wait_for_line(rf"^gossip +\| .*{ports.serf_lan}")
     starter.wait_for_line(r"^up +\| gossip ended with exit code 1")
     assert all(map(has_ended, processes.values()))
+
+
+@pytest.mark.long
+def test_a_node_of_a_cluster_stays_down_until_it_is_started_and_ctrl_c_ends_all(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    ports = Ports.free()
+
+    def rostra(*words: str) -> tuple[int, str]:
+        return main([*words, *ports.flags("http")]), "".join(capsys.readouterr()).strip()
+
+    starter = Running(prepared_rostra(), tmp_path, ["up", "-clients=1", *ports.flags()])
+    try:
+        starter.wait_for_line("the cluster is ready", START_S)
+        assert rostra("up", "-start=client-1") == (1, "rostra up: -start: client-1 runs already")
+        assert rostra("up", "-stop=web") == (1, "rostra up: -stop: there is no node 'web'; the nodes are server-1, client-1")
+        assert "runs already" in rostra("up", "-servers=1")[1]
+        assert rostra("up", "-kill=server-1") == (0, "server-1 was killed by signal 9")
+        assert "server-1 does not run" in rostra("up", "-stop=server-1")[1]
+        printed = starter.wait_for_line("to start it again").partition("again: rostra ")[2]
+        assert main(printed.split()) == 0
+        starter.send(signal.SIGINT)
+        assert starter.wait(START_S) == 0, starter.output
+    finally:
+        starter.kill()
+    processes = [int(each) for each in re.findall(r"is process (\d+)", starter.output)]
+    assert [has_ended(each) for each in processes] == [True] * 3
+    assert (starter.errors, list((tmp_path / "tmp").glob("rostra-*"))) == ([], [])
+
+
+def test_a_node_that_cannot_start_ends_the_cluster_and_shows_its_log(tmp_path: Path) -> None:
+    (tmp_path / "client-1").touch()
+    starter = Running(prepared_rostra(), tmp_path, ["up", "-clients=1", f"-data-dir={tmp_path}", *Ports.free().flags()])
+    try:
+        assert starter.wait(START_S) == 1, starter.output
+    finally:
+        starter.kill()
+    starter.wait_for_line(r"^client-1 \| .*client-1")
+    starter.wait_for_line(r"^up +\| client-1 failed with exit code 1$")

@@ -29,7 +29,7 @@ SERVERS = {
     "dns": "Run the role dns alone: DNS answers",
     "gateway": "Run the role gateway alone: the HTTP API",
     "local": "Run the role local alone: this node's services and checks",
-    "up": "Run the six roles of a server, each in a process of its own, for a first look",
+    "up": "Run a server as six processes, or a whole cluster, for a first look",
 }
 CLIENTS = {
     "acl auth-method create": "Let rostra login take credentials of another system",

@@ -1,36 +1,28 @@
-"""``rostra up``: the six roles of one server, each in a process of its own, for a first look. It is no supervisor: it restarts nothing.
-
-The processes have their own sessions, so that Ctrl-C reaches only this one, which stops them in order. If this one is killed, the kernel
-sends them SIGTERM (``rostra.agent.workers.end_with_parent``).
-"""
+"""``rostra up``, for a first look: the six roles of one server, each in a process of its own, or a cluster on this machine
+(``rostra.cli.local_cluster``). It is no supervisor: it restarts nothing by itself."""
 
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 import signal
-import sys
 import tempfile
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Sequence
+from contextlib import ExitStack
 from typing import Final
 
 from rostra.agent.config.flags import asks_for_help
 from rostra.agent.config.load import review
-from rostra.agent.workers import PARENT_VARIABLE
-from rostra.cli import exits
+from rostra.cli import exits, local_cluster, node_control
 from rostra.cli.flags import Parser
-from rostra.cli.output import complain, print_text
+from rostra.cli.output import complain, print_line, print_text
+from rostra.cli.process_group import ProcessGroup
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.telemetry.log_queue import StreamSink, Writer, plain_notice
 from rostra.common.telemetry.logs import never_waiting
 from rostra.errors import BadRequest
 
 STOP_ORDER: Final = ("gateway", "dns", "local", "catalog", "consensus", "gossip")
 """Each role stops before those that it needs."""
-STOP_LIMIT_S: Final = 20.0
-"""For one process. Then it is killed."""
 LABEL_WIDTH: Final = max(map(len, STOP_ORDER))
 READ_BYTES: Final = 1 << 16
 HELP: Final = """
@@ -41,13 +33,63 @@ HELP: Final = """
 
     All six get the flags, which are those of rostra agent -h. Without any, they form a single server on 127.0.0.1 with the web console,
     and their data folder is a temporary one that Ctrl-C removes. With -data-dir, the data stays.
+
+    With -servers or -clients, it starts a cluster instead: one agent for each node, on 127.0.0.1, 127.0.0.2 and so on, with the usual
+    ports. All nodes get the other flags. Use -stop, -kill and -start in another terminal:
+
+        rostra up -servers 3 -clients 2
+        rostra up -kill server-2
+        rostra up -start server-2
     """
 
 
 def run(arguments: Sequence[str]) -> int:
+    parser = _parser()
     if asks_for_help(arguments):
-        print_text(Parser("up", HELP, arguments="[AGENT_FLAG...]").format_help())
+        print_text(parser.format_help())
         return exits.OK
+    own, arguments = _divide(arguments, parser)
+    options = parser.parse(own)
+    if orders := [(verb, name) for verb in node_control.VERBS if (name := getattr(options, verb)) is not None]:
+        port, others = _divide(arguments, port_parser := _port_parser())
+        if sum(word.startswith("-") for word in own) > 1 or others:
+            raise BadRequest("rostra up: -stop, -kill, -start: give one of them for one node, and no other flag but -http-port")
+        print_line(node_control.ask(port_parser.parse(port).http_port, *orders[0]))
+        return exits.OK
+    if own:
+        return local_cluster.run(1 if options.servers is None else options.servers, options.clients, arguments)
+    return _run_roles(arguments)
+
+
+def _parser() -> Parser:
+    parser = Parser("up", HELP, arguments="[AGENT_FLAG...]")
+    parser.number("servers", f"Start a cluster with this many servers, 1 to {local_cluster.MOST_SERVERS}.", default=None)
+    parser.number("clients", f"Start a cluster with this many clients, 0 to {local_cluster.MOST_CLIENTS}.")
+    parser.value("stop", "Make this node of the running cluster leave gracefully, and stop.", default=None, metavar="node")
+    parser.value("kill", "Kill this node of the running cluster, as a crash would.", default=None, metavar="node")
+    parser.value("start", "Start this node of the running cluster again, with its data.", default=None, metavar="node")
+    return parser
+
+
+def _port_parser() -> Parser:
+    parser = Parser("up", "")
+    parser.number("http-port", "The HTTP port of the cluster.", default=node_control.USUAL_PORT)
+    return parser
+
+
+def _divide(arguments: Sequence[str], parser: Parser) -> tuple[list[str], list[str]]:
+    """Returns the flags of ``parser`` with their values, and the other words."""
+    own: list[str] = []
+    others: list[str] = []
+    is_value = False
+    for word in arguments:
+        is_flag = not is_value and word.startswith("-") and word.lstrip("-").partition("=")[0] in parser.flags
+        (own if is_flag or is_value else others).append(word)
+        is_value = is_flag and "=" not in word
+    return own, others
+
+
+def _run_roles(arguments: Sequence[str]) -> int:
     with ExitStack() as stack:
         flags = [*_defaults(arguments, stack), *arguments]
         found = review(flags, os.environ)
@@ -79,59 +121,27 @@ def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
     return flags
 
 
-class _Terminal(StreamSink):
-    """Standard output. Calls ``on_loss``, in any thread, if the terminal or the reader of the pipe is gone."""
-
-    def __init__(self, on_loss: Callable[[], object]) -> None:
-        super().__init__(sys.stdout)
-        self._on_loss = on_loss
-
-    def write(self, level: int, lines: bytes) -> None:
-        try:
-            super().write(level, lines)
-        except OSError:
-            with suppress(RuntimeError):  # the event loop has ended
-                self._on_loss()
-
-
-class _Starter:
+class _Starter(ProcessGroup):
     """Runs the processes until a signal comes, one fails by itself, or all have ended."""
 
     def __init__(self, flags: Sequence[str], folder: str) -> None:
+        super().__init__(LABEL_WIDTH)
         self._flags = flags
         self._folder = folder
-        self._running: dict[str, asyncio.subprocess.Process] = {}
-        self._stopping = asyncio.Event()
-        self._is_interrupted = False
-        self._code = exits.OK
 
     async def run(self) -> int:
         """Returns the exit code: 1 if a process has failed, or did not stop in time."""
-        loop = asyncio.get_running_loop()
-        self._output = Writer("stdout", _Terminal(lambda: loop.call_soon_threadsafe(self._stopping.set)), plain_notice)
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR2):
-            loop.add_signal_handler(number, self._interrupt)
-        loop.add_signal_handler(signal.SIGHUP, self._send_all, signal.SIGHUP)
+        self._take_terminal()
         self._say(f"starting six processes on the data folder {self._folder}; rostra status shows how they are, Ctrl-C stops all")
         async with asyncio.TaskGroup() as tasks:
             for role in reversed(STOP_ORDER):
-                self._running[role] = process = await self._start(role)
+                process = await self._spawn(role, [role, *self._flags])
                 self._say(f"{role} is process {process.pid}")
                 tasks.create_task(self._follow(role, process), name=role)
             await self._stopping.wait()
             for role in STOP_ORDER:
                 await self._stop(role)
         return self._code
-
-    async def _start(self, role: str) -> asyncio.subprocess.Process:
-        return await asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", "rostra.cli", role, *self._flags),
-            env={**os.environ, PARENT_VARIABLE: str(os.getpid())},
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-            start_new_session=True,
-        )
 
     async def _follow(self, role: str, process: asyncio.subprocess.Process) -> None:
         """Shows the output of a process, and its end."""
@@ -151,40 +161,3 @@ class _Starter:
             self._stopping.set()
         else:
             self._say(f"{ending}; the others continue")
-
-    async def _stop(self, role: str) -> None:
-        if (process := self._running.get(role)) is None:
-            return
-        _send(process, signal.SIGTERM)
-        _send(process, signal.SIGCONT)
-        try:
-            async with asyncio.timeout(STOP_LIMIT_S):
-                await process.wait()
-        except TimeoutError:
-            _send(process, signal.SIGKILL)
-
-    def _interrupt(self) -> None:
-        if self._is_interrupted:
-            self._send_all(signal.SIGKILL)
-            return
-        self._is_interrupted = True
-        self._say("stopping; a second Ctrl-C kills the processes")
-        self._stopping.set()
-
-    def _send_all(self, number: signal.Signals) -> None:
-        for process in self._running.values():
-            _send(process, number)
-
-    def _say(self, text: str) -> None:
-        self._show("up", [os.fsencode(text)])
-
-    def _show(self, label: str, lines: Sequence[bytes]) -> None:
-        start = f"{label:{LABEL_WIDTH}} | ".encode()
-        self._output.put(logging.INFO, b"".join(start + line + b"\n" for line in lines))
-
-
-def _send(process: asyncio.subprocess.Process, number: signal.Signals) -> None:
-    """Not ``send_signal``, which may collect an ended process before asyncio does, so that its exit code is lost."""
-    if process.returncode is None:
-        with suppress(ProcessLookupError):
-            os.kill(process.pid, number)
