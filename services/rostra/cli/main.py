@@ -104,7 +104,7 @@ CLIENTS = {
     "node remove": "Remove a node from a secure cluster for good",
     "operator autopilot get-config": "Show the autopilot settings",
     "operator autopilot set-config": "Change the autopilot settings",
-    "operator autopilot state": "Show the health of the servers",
+    "operator autopilot state": "Show the health of the servers, or wait between restarts",
     "operator raft list-peers": "List the servers of the Raft configuration",
     "operator raft remove-peer": "Remove a server from the Raft configuration",
     "operator raft transfer-leader": "Make another server the leader",

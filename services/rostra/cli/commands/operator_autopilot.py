@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_json, print_line, print_table
@@ -77,11 +78,47 @@ def _given(options: Namespace) -> dict[str, Any]:
     return found
 
 
-def run_state(arguments: Sequence[str]) -> None:
-    parser = Parser("operator autopilot state", "Shows the servers as the leader sees them, and whether all is well with each.")
+def run_state(arguments: Sequence[str]) -> int:
+    parser = Parser(
+        "operator autopilot state",
+        """
+        Shows the servers as the leader sees them, and whether all is well with each.
+
+        With -wait, it waits until the next server may be restarted: all expected servers vote, are healthy and have caught up, and that
+        has lasted 20 s. The asked agent may be down meanwhile. The token needs operator:read.
+
+            rostra operator autopilot state -wait 5m
+
+        The exit code is then 0 if the next server may be restarted, 2 if the time is up or the cluster is too small to tolerate a
+        failure, and 1 if the token or a flag is wrong.
+        """,
+    )
     add_server_flags(parser)
     parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("wait", "Wait at most this long, 30s or more, until the next server may be restarted.", default=None, metavar="duration")
     options = parser.parse(arguments)
+    if options.wait is not None:
+        return _wait(options)
+    _show_state(options)
+    return exits.OK
+
+
+def _wait(options: Namespace) -> int:
+    from rostra.cli.restart_wait import LEAST_LIMIT_S, STEADY_S, wait  # only -wait pays for them
+    from rostra.common.durations import parse_duration
+
+    try:
+        limit_s = parse_duration(options.wait)
+    except ValueError as error:
+        raise BadRequest(f"-wait: {error}") from None
+    if limit_s < LEAST_LIMIT_S:
+        raise BadRequest(f"-wait: give {LEAST_LIMIT_S:.0f}s or more, because the servers must stay healthy for {STEADY_S:.0f}s")
+    if options.format == "json":
+        raise BadRequest("-wait has no -format=json: its result is the exit code")
+    return wait(Api(options), limit_s, is_own_datacenter=not options.datacenter)
+
+
+def _show_state(options: Namespace) -> None:
     state = Api(options).get("/v1/operator/autopilot/state", "getting Autopilot state", dict)
     if options.format == "json":
         print_json(state)

@@ -1,0 +1,115 @@
+"""``rostra operator autopilot state -wait``: waits until the next server may be restarted.
+
+The leader notices some faults only after seconds, so one good answer proves nothing just after a restart. The same good answer must last
+for ``STEADY_S``. Only routes that version 0.5 has are used, because an upgrade begins with such servers.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from rostra.cli import exits
+from rostra.cli.http_api import FORBIDDEN, HOW_TO_SIGN_IN, NOT_FOUND, Api, Refused
+from rostra.cli.output import complain, print_line
+from rostra.errors import Unavailable
+
+STEADY_S: Final = 20.0
+"""Longer than the leader takes to learn of any fault of a server. The slowest is a port that serves no reads: 15 s, and then gossip."""
+LEAST_LIMIT_S: Final = 30.0
+POLL_S: Final = 1.0
+ANSWER_S: Final = 15.0
+REPEAT_S: Final = 5.0
+"""The least time between two lines of progress for the same outcome. A reason may have a figure that changes with every answer."""
+NOT_IMPLEMENTED: Final = 501
+
+
+class Look(NamedTuple):
+    """The result of asking once."""
+
+    text: str
+    code: int | None = None
+    """The exit code if this result lasts for ``STEADY_S``. None: wait for another result."""
+    history: object = None
+    """Changes with each election, and whenever a server was not healthy, also between two looks."""
+
+
+def wait(api: Api, limit_s: float, *, is_own_datacenter: bool) -> int:
+    """Returns the exit code. The progress goes to standard error."""
+    since = time.monotonic()
+    deadline = since + limit_s
+    last: Look | None = None
+    shown, shown_at = Look(""), since - REPEAT_S
+    while True:
+        timeout_s = min(ANSWER_S, max(POLL_S, deadline - time.monotonic()))
+        look = _look(api, timeout_s, is_own_datacenter=is_own_datacenter)
+        now = time.monotonic()
+        if look != last:
+            last, since = look, now
+        if look.code is not None and now - since >= STEADY_S:
+            if look.code == exits.OK:
+                print_line(f"{look.text} The next server may be restarted.")
+            else:
+                complain(f"Error: {look.text}")
+            return look.code
+        if now >= deadline:
+            so_far = "" if look.code is None else f" That has lasted only {now - since:.0f} of {STEADY_S:.0f} s."
+            complain(f"The time is up. Do not restart the next server. {look.text}{so_far}")
+            return exits.FAILED if look.code == exits.FAILED else exits.NOT_WELL
+        if look != shown and (look.code != shown.code or now - shown_at >= REPEAT_S):
+            shown, shown_at = look, now
+            complain(f"Waiting: {look.text}" + ("" if look.code is None else f" Checking that this lasts {STEADY_S:.0f} s."))
+        time.sleep(POLL_S)
+
+
+def _look(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> Look:
+    """A refusal also has to last: an agent that has just started may not know the token yet."""
+
+    def get(path: str) -> Any:
+        return json.loads(api.ask("GET", path, "The agent does not tell", timeout_s=timeout_s).body)
+
+    try:
+        cluster = get("/v1/console/cluster")
+        if "operator" in cluster["hidden"]:
+            return Look(_lacks_right(api), exits.FAILED)
+        look = _of_cluster(cluster)
+        if look.code is not None and is_own_datacenter:
+            status = get("/v1/console/status")
+            if waiting := [role for each in status["services"] if each["state"] == "waiting" for role in each["roles"]]:
+                return Look(f"{status['node']} is not ready: {', '.join(waiting)}.")
+    except Unavailable as error:
+        return Look(f"{error}.")
+    except Refused as refused:
+        if refused.code == FORBIDDEN:
+            return Look(f"{refused}. {_lacks_right(api)}", exits.FAILED)
+        if refused.code in (NOT_FOUND, NOT_IMPLEMENTED):
+            return Look(f"{refused}. Ask an agent of rostra 0.5 or later.", exits.FAILED)
+        return Look(f"{refused}.")
+    except (ValueError, KeyError, TypeError):
+        return Look("The answer is not that of an agent of rostra 0.5 or later. Check -http-addr.", exits.FAILED)
+    return look
+
+
+def _lacks_right(api: Api) -> str:
+    return "The token needs operator:read." if api.has_token else f"A token with operator:read is needed. {HOW_TO_SIGN_IN}"
+
+
+def _of_cluster(cluster: Mapping[str, Any]) -> Look:
+    """Judges an answer of ``/v1/console/cluster``."""
+    if not cluster["from_leader"]:
+        return Look(" ".join(["No leader answers.", *(f"{reason}." for reason in cluster["reasons"])]))
+    servers, voters = cluster["servers"], cluster["voters"]
+    faults = [f"{each['name']}: {each['reason'] or 'it has no vote yet'}." for each in servers if not (each["healthy"] and each["voter"])]
+    if voters < cluster["expected_voters"]:
+        faults.append(f"Only {voters} of {cluster['expected_voters']} expected servers vote.")
+    if not cluster["members_known"]:
+        faults.append("The agent's gossip does not answer, so the expected number of servers is unknown.")
+    if faults:
+        return Look(" ".join(faults))
+    history = (cluster["term"], cluster["leader"], [(each["id"], each["stable_since_ms"]) for each in servers])
+    if not cluster["can_lose"]:
+        text = f"All servers are healthy, but a cluster of {voters} tolerates no failure: writes stop while a server restarts."
+        return Look(text, exits.NOT_WELL, history)
+    return Look(f"All {voters} servers vote, are healthy and have caught up.", exits.OK, history)
