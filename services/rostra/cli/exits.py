@@ -12,7 +12,7 @@ NO_COMMAND = 127
 EXIT_CODES = {
     OK: "it worked",
     FAILED: "it failed, or the command line or the configuration is wrong; the reason is on standard error",
-    NO_MATCH: "members, query execute, explain: none; lock: its program failed; acl explain: denied; move, status, -wait: findings",
+    NO_MATCH: "members, query execute, explain: none; lock: program failed; acl explain: denied; move, status, -wait: findings",
     NO_COMMAND: "no command was given, or there is none of that name",
     INTERRUPTED: "interrupted by Ctrl-C (128 + SIGINT); an agent that left properly exits 0",
     BROKEN_PIPE: "the reader of the output went away (128 + SIGPIPE)",
