@@ -13,6 +13,8 @@ from rostra.client.settings import Agent
 from rostra.errors import BadRequest
 
 LOCAL_AGENT: Final = "http://127.0.0.1:8500"
+FLAGS: Final = ("for", "prefix", "nodes")
+"""The flags whose meaning depends on the program."""
 PLACEHOLDER: Final = "TOKEN"
 """Stands for the token in settings, which are printed."""
 _VALUE: Final = re.compile(r"[\w.-]+(/[\w.-]+)*", re.ASCII)
@@ -21,7 +23,7 @@ _VALUE_MAX: Final = 128
 
 
 class Parameter(NamedTuple):
-    """What ``-for`` or ``-prefix`` means to a program. The flag is required if it has no default and no entry in ``_WITH_FLAG``."""
+    """What a flag of ``FLAGS`` means to a program. The flag is required if it has no default and no entry in ``_WITH_FLAG``."""
 
     meaning: str
     default: str = ""
@@ -30,7 +32,7 @@ class Parameter(NamedTuple):
 
 
 class Program(NamedTuple):
-    """Rules and settings are templates of ``$for``, ``$prefix``, the agent's address, ``$folder`` (``$for`` without a last slash) and
+    """Rules and settings are templates of the ``FLAGS``, the agent's address, ``$folder`` (``$for`` without a last slash) and
     ``$label`` (``$for``, or else ``$prefix``, as a DNS label)."""
 
     parameters: Mapping[str, Parameter]
@@ -40,6 +42,8 @@ class Program(NamedTuple):
     """What the token can do beyond its purpose."""
     file: str
     settings: str
+    listed: Sequence[str] = ()
+    """Prefixes that the program reads as a whole. With ``enable_key_list_policy``, the right to read is not enough for that."""
 
 
 class Recipe(NamedTuple):
@@ -139,6 +143,18 @@ PROGRAMS: Final[Mapping[str, Program]] = {
             cluster_formation.consul.acl_token = TOKEN
             cluster_formation.consul.svc = $for""",
     ),
+    "service": Program(
+        parameters={"for": Parameter("the name of your own service"), "nodes": Parameter("the prefix of its nodes' names (optional)")},
+        write=('service "$for"', 'key_prefix "$for/locks/"', _SESSIONS),
+        listed=('key_prefix "$for/"',),
+        read=(_SERVICES, _NODES),
+        excess=f"read all services and nodes; {_RELEASE_LOCKS}",
+        file="your program, as far as it needs them",
+        settings="""
+            app = registered(app, "$for")
+            settings = await client.keys.settings("$for/")  # it may read the keys below $for/
+            election = client.election("$for/locks/leader")  # and write those below $for/locks/""",
+    ),
     "terraform": _TERRAFORM,
     "traefik": Program(
         parameters={},
@@ -174,6 +190,10 @@ _WITH_FLAG: Final[Mapping[tuple[str, str], Program]] = {
     ("rabbitmq", "prefix"): PROGRAMS["rabbitmq"]._replace(
         settings=dedent(PROGRAMS["rabbitmq"].settings) + "\ncluster_formation.consul.lock_prefix = $prefix"
     ),
+    ("service", "nodes"): PROGRAMS["service"]._replace(
+        write=('service "$for"', 'key_prefix "$for/locks/"', 'session_prefix "$nodes"'),
+        excess="read all services and nodes; destroy any session of the nodes $nodes*, which releases other programs' locks",
+    ),
     ("vault", "prefix"): PROGRAMS["vault"]._replace(
         settings="""
             storage "consul"              { address = "$address", token = "TOKEN", path = "$prefix/" }
@@ -198,7 +218,7 @@ _WIDE: Final[Mapping[str, Program]] = {
 
 
 def recipe_of(name: str, flags: Mapping[str, str], agent: Agent, *, is_wide: bool = False) -> Recipe:
-    """Fills in a program's texts. ``flags`` has ``for`` and ``prefix`` if they were given. Raises ``BadRequest``."""
+    """Fills in a program's texts. ``flags`` has those of ``FLAGS`` that were given. Raises ``BadRequest``."""
     program = _WIDE[name] if is_wide and name in _WIDE else PROGRAMS[name]
     for flag in flags:
         program = _WITH_FLAG.get((name, flag), program)
@@ -214,7 +234,7 @@ def recipe_of(name: str, flags: Mapping[str, str], agent: Agent, *, is_wide: boo
     values["label"] = re.sub("[._/]", "-", values.get("for", values.get("prefix", "")).lower())
     values["folder"] = values.get("for", "").rstrip("/")
     values |= {"address": agent.url.partition("://")[2], "host": agent.host, "port": str(agent.port)}
-    levels = {"write": program.write, "read": program.read}
+    levels = {"write": program.write, "list": program.listed, "read": program.read}
     rules = "".join(f'{resource} {{ policy = "{level}" }}\n' for level, resources in levels.items() for resource in resources)
     return Recipe(*(Template(text).substitute(values) for text in (rules, program.excess, program.file, dedent(program.settings).strip())))
 

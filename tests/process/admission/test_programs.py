@@ -61,6 +61,8 @@ def test_no_token_reaches_the_keys_of_a_neighbour_or_the_name_of_the_runners(clu
         "vault -prefix=vault-eu/": ["vault-eu/core/lock"],
         "rabbitmq": ["rabbitmq/default/startup_lock"],
         "rabbitmq -prefix=rabbitmq2": ["rabbitmq2/default/startup_lock"],
+        "service -for=orders": ["orders/locks/leader"],
+        "service -for=orders2 -nodes=web-": ["orders2/locks/leader"],
         "nomad": [],
         "prometheus -for=dc1": [],
         "traefik": [],

@@ -18,7 +18,7 @@ from rostra.cli.files import FOR_OWNER, text_of, write_new
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused
 from rostra.cli.output import complain, print_line
-from rostra.cli.programs import LOCAL_AGENT, PLACEHOLDER, PROGRAMS, Recipe, listing, recipe_of
+from rostra.cli.programs import FLAGS, LOCAL_AGENT, PLACEHOLDER, PROGRAMS, Recipe, listing, recipe_of
 from rostra.client.errors import BadSetting
 from rostra.client.settings import Agent
 from rostra.common.durations import format_duration
@@ -84,6 +84,10 @@ def _parser() -> Parser:
 
             rostra grant shop-db -program patroni -for shop
 
+        The program "service" is a service of your own. It may register itself, find others, read the keys below its name, and take locks:
+
+            rostra grant orders -program service -for orders
+
         To undo it, delete the token. The output and the file have the command for that.
         """,
         arguments="NAME",
@@ -103,6 +107,8 @@ def _parser() -> Parser:
                  choices=(*PROGRAMS, "list"))  # fmt: skip
     parser.value("for", "With -program: what the program owns, such as Patroni's scope or the path of Terraform's state.", default=None)
     parser.value("prefix", "With -program: Patroni's namespace, Vault's path or RabbitMQ's lock_prefix.", default=None, metavar="path")
+    parser.value("nodes", "With -program service: allows sessions, and so locks, only on nodes whose names begin with this.", default=None,
+                 metavar="prefix")  # fmt: skip
     parser.switch("wide", "With -program: the wider rules that version 0.5 gave to Nomad, Terraform and OpenTofu.")
     parser.switch("dry-run", "With -program: prints the program's rules, and creates nothing.")
     return parser
@@ -163,7 +169,7 @@ def _grant_to_program(name: str, options: Namespace) -> None:
 
 
 def _parameters(options: Namespace) -> dict[str, str]:
-    return {flag: value for flag in ("for", "prefix") if (value := getattr(options, flag)) is not None}
+    return {flag: value for flag in FLAGS if (value := getattr(options, flag)) is not None}
 
 
 def _new_path(name: str, options: Namespace) -> str:
