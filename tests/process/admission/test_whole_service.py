@@ -66,7 +66,10 @@ def test_the_token_does_no_more_than_the_command_says(cluster: SecureCluster) ->
     for path in ("service/deregister/orders2", "service/maintenance/orders2?enable=true", "check/fail/service:orders2"):
         assert ask("PUT", f"agent/{path}") == 403, path
     assert ask("PUT", "catalog/deregister", {"Node": server.name}) == 403
-    assert {ask("GET", path) for path in ("agent/self", "acl/tokens", "operator/keyring")} == {403}
+    assert {ask("GET", path) for path in ("agent/self", "acl/tokens")} == {403}
+    keyring = api.ask("GET", "/v1/operator/keyring", None, headers={"X-Consul-Token": token})
+    assert keyring.is_error
+    assert "denied" in keyring.text
 
     assert "destroy any session, which" in cluster.client.cli("grant", "-dry-run", "-program", *GRANT)
     assert destroy(token, server) == 200
