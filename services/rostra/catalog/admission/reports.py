@@ -15,6 +15,7 @@ from rostra.catalog.store.access_tables import member_name
 from rostra.catalog.store.store import fold
 from rostra.common.model.access import Membership, NoteMember, digest
 from rostra.common.model.admission import BEGUN_ANEW, Heritage
+from rostra.common.model.cluster_ids import is_renamed
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.servers import cluster_tag
 from rostra.common.model.troubles import LOST_CLUSTER, troubles_in
@@ -70,6 +71,8 @@ class Reports:
 
     def _is_new_to(self, member_of: str) -> bool:
         """Whether this cluster neither is the node's nor continues it. If the node does not know its cluster, the backups tell."""
+        if is_renamed(self._parts.driver.cluster_id):
+            return False
         if not member_of:
             return any(each.kind == LOST_CLUSTER for server in self._members.members.values() for each in troubles_in(server.tags))
         secrets = self._parts.driver.state.store.access.heritage

@@ -14,6 +14,7 @@ from rostra.catalog.backup.retention import newest_first
 from rostra.common.backup.newest import SHORT_ID
 from rostra.common.backup.places import Stored
 from rostra.common.backup.schedule import prefix_and_time
+from rostra.common.model.cluster_ids import is_renamed
 
 NOTE_ENDING: Final = "began-empty.txt"
 NOTE: Final = b"""\
@@ -35,7 +36,7 @@ class Past(NamedTuple):
 
 
 def lost_backup(files: Sequence[Stored], datacenter: str, cluster: str, past: Past, now_s: float) -> Stored | None:
-    """The last backup of another cluster of this datacenter among ``files``. None if there is none, or if ``cluster`` has been restored.
+    """The last backup of another cluster of this datacenter among ``files``. None if there is none, or if ``cluster`` has a past.
 
     A cluster with a note is empty itself. It counts only if there is no other, both as the lost one and as a restored one.
     """
@@ -49,7 +50,7 @@ def lost_backup(files: Sequence[Stored], datacenter: str, cluster: str, past: Pa
             empty.add(found[1])
         elif named := prefix_and_time(file.name):
             backups[file._replace(time_s=named[1])] = found[1]
-    if not backups:
+    if not backups or is_renamed(cluster):
         return None
     if empty.issuperset(backups.values()):
         empty.clear()

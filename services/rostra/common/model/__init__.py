@@ -34,6 +34,7 @@
 ``maintenance``    orders for maintenance, from the leader to an agent
 ``older_forms``    commands without the fields that the last release accepted and did not store
 ``consensus``      the replicated log as clients of ConsensusService see it
+``cluster_ids``    the ID of a log that was renamed
 ``first_index``    where a new log begins, so that indexes never fall
 ``topics``         the parts of the catalog that clients can watch; ``selections`` ask for pages; ``packed_instances`` encodes records
 ``small_reads``    what a small read asks the catalog for, and what it gets

@@ -15,6 +15,7 @@ import uuid
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from rostra.common.model.cluster_ids import as_renamed
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd.access import Access, Changes
@@ -119,7 +120,8 @@ class Follower:
                 continue
             cluster = Cluster(str(uuid.uuid4()), 1)
             if found is Found.NAMELESS:
-                request = name_request(state.keys, Cluster(cluster.id, self._level))
+                cluster = Cluster(as_renamed(cluster.id), self._level)
+                request = name_request(state.keys, cluster)
             else:
                 nonce = secrets.token_bytes(NONCE_BYTES)
                 request = create_request(state.keys, cluster, nonce, time.time_ns(), first_index=self._first_index)
