@@ -65,9 +65,10 @@ class Api:
     ``doing`` completes the sentence "Error ..." of whatever goes wrong; one that begins with a capital letter is the whole sentence.
     ``path`` begins with ``/v1/`` and is escaped by ``path_of``.
     Raises ``Unavailable`` when the agent cannot be reached, ``Refused`` when it says no, ``BadRequest`` for flags that make no sense.
+    One line on standard error tells of an answer that rights have emptied. With ``prints_lists``, also of one that may be incomplete.
     """
 
-    def __init__(self, options: Namespace, environ: Mapping[str, str] = os.environ) -> None:
+    def __init__(self, options: Namespace, environ: Mapping[str, str] = os.environ, *, prints_lists: bool = False) -> None:
         given = vars(options)
         address = given.get("http_addr") or environ.get("CONSUL_HTTP_ADDR", "")
         if "@" in address:  # a user and a password are ignored
@@ -86,6 +87,7 @@ class Api:
             raise BadRequest(f"{_CONNECTING}: the token has a line end or another control character in it", field="token")
         self._headers = self._settings.headers(token)
         self._token_source = f"-{source.replace('_', '-')}" if source in _FLAGS else source
+        self._prints_lists = prints_lists
         self._has_hinted = False
         self._scope: dict[str, str] = {"dc": given["datacenter"]} if given.get("datacenter") else {}
         if given.get("stale"):
@@ -174,12 +176,16 @@ class Api:
         with self._explained(doing), self._connect(timeout_s) as connection:
             response = self._ask(connection, method, path, doing, query, body, accepted)
             answer = Answer(response.status, response.headers, response.read())
-        if not self._has_hinted and answer.headers.get(FILTERED_HEADER) == "true" and answer.body.strip() in EMPTY:
-            self._has_hinted = True
-            complain(_hint(self._token_source))
+        if answer.body.strip() in EMPTY:
+            self._hint_if_filtered(answer.headers)
         if warning := answer.headers.get("x-rostra-warning"):
             complain(f"Warning: {warning}")
         return answer
+
+    def _hint_if_filtered(self, headers: Mapping[str, str]) -> None:
+        if not self._has_hinted and headers.get(FILTERED_HEADER) == "true":
+            self._has_hinted = True
+            complain(_hint(self._token_source))
 
     def _connect(self, timeout_s: float | None) -> http_wire.Connection:
         agent = self._agent
@@ -215,6 +221,8 @@ class Api:
         text = _encoded({**self._scope, **(query or {})})
         target = self._agent.prefix + path + (f"?{text}" if text else "")
         response = connection.exchange(method, target, self._headers, body)
+        if self._prints_lists:
+            self._hint_if_filtered(response.headers)
         if response.status not in accepted:
             raise Refused(doing, response.status, response.read().decode(errors="replace"))
         return response

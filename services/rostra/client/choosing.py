@@ -7,7 +7,7 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from itertools import accumulate
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from rostra.client.connection import Answer
 from rostra.client.errors import NotFound
@@ -15,8 +15,6 @@ from rostra.client.following import Copies, Copy
 from rostra.client.http import Http, path_of
 from rostra.client.values import CRITICAL, Instance, Known
 from rostra.client.watching import Watcher
-
-FILTERED_HEADER: Final = "x-consul-results-filtered-by-acls"
 
 Place: TypeAlias = tuple[str, int]
 """The address and the port of an instance. The workers of a server share them."""
@@ -96,7 +94,7 @@ class _List:
     @classmethod
     def of(cls, answer: Answer) -> _List:
         instances = instances_in(answer, only_healthy=True)
-        return cls(instances, _summed_weights(instances), answer.headers.get(FILTERED_HEADER) == "true")
+        return cls(instances, _summed_weights(instances), answer.is_filtered)
 
     def __bool__(self) -> bool:
         return bool(self.instances)

@@ -58,7 +58,8 @@ class Client:
         from rostra.client.choosing import Chooser
         from rostra.client.health import Health
         from rostra.client.http import Http
-        from rostra.client.keys import Keys, settings_copies
+        from rostra.client.key_settings import settings_copies
+        from rostra.client.keys import Keys
         from rostra.client.sessions import Sessions
         from rostra.client.settings import Settings
 

@@ -35,6 +35,11 @@ class Answer:
         text = self.headers.get("x-consul-index", "")
         return int(text) if text.isdecimal() else 0
 
+    @property
+    def is_filtered(self) -> bool:
+        """Whether the list may lack entries that the token may not read."""
+        return self.headers.get("x-consul-results-filtered-by-acls") == "true"
+
     def json(self) -> Any:
         return self.parsed(lambda document: document)
 

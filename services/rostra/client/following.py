@@ -6,12 +6,12 @@ import asyncio
 import logging
 import os
 import time
-from collections.abc import Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from typing import Final, Generic, TypeVar
 
 from rostra.client.connection import Answer
-from rostra.client.errors import ClientError, NotReachable
+from rostra.client.errors import ClientError, Forbidden, NotReachable
 from rostra.client.watching import Watcher
 
 COPIES_MAX: Final = 40
@@ -45,15 +45,18 @@ class Copies(Generic[Name, Value]):
         found.used_at = time.monotonic()
         return found.value
 
-    async def get(self, name: Name, timeout: float | None) -> tuple[Value, bool]:
-        """The value, once there is one, and whether it is old."""
+    async def get(self, name: Name, timeout: float | None, *, strict: bool = False) -> tuple[Value, bool]:
+        """The value, once there is one, and whether it is old. ``strict`` raises ``Forbidden`` also if there is an old value."""
         found = self._copies.get(name)
         if found is None or not found.is_followed:
             found = self._copies[name] = self._begin(name)
             if len(self._copies) > COPIES_MAX:
                 self._copies.pop(min(self._copies, key=lambda other: self._copies[other].used_at)).task.cancel()
         found.used_at = time.monotonic()
-        return await found.ready(timeout), not found.watcher.is_current
+        value = await found.ready(timeout)
+        if strict and isinstance(found.refusal, Forbidden):
+            raise found.refusal.with_traceback(None)
+        return value, not found.watcher.is_current or found.refusal is not None
 
     async def close(self) -> None:
         tasks = [found.task for found in self._copies.values() if found.is_followed]
@@ -64,19 +67,27 @@ class Copies(Generic[Name, Value]):
 
 
 class Copy(Generic[Value]):
-    """What ``parse`` makes of the last answer. An empty value must be false. ``title`` is for messages."""
+    """What ``parse`` makes of the last answer. An empty value must be false. ``title`` is for messages. ``complete`` gets the last value
+    and the new one, and returns the one to keep."""
 
-    def __init__(self, title: str, watcher: Watcher, parse: Callable[[Answer], Value]) -> None:
+    def __init__(
+        self,
+        title: str,
+        watcher: Watcher,
+        parse: Callable[[Answer], Value],
+        complete: Callable[[Value | None, Value], Awaitable[Value]] | None = None,
+    ) -> None:
         self.watcher = watcher
         self.value: Value | None = None
         """Replaced as a whole, because other threads read it."""
         self.used_at = time.monotonic()
         self._title = title
         self._parse = parse
+        self._complete = complete
         self._process = os.getpid()
         self._is_answered = asyncio.Event()
-        self._refusal: ClientError | None = None
-        """Why there is no value."""
+        self.refusal: ClientError | None = None
+        """Why there is no value, or it is not kept up to date."""
         self.task = asyncio.create_task(self._follow(), name=title)
 
     @property
@@ -92,8 +103,8 @@ class Copy(Generic[Value]):
                     await self._is_answered.wait()
         if self.value is not None:
             return self.value
-        if self._refusal is not None:
-            raise self._refusal.with_traceback(None)
+        if self.refusal is not None:
+            raise self.refusal.with_traceback(None)
         raise NotReachable(f"{self._title}: {self.watcher.failure or 'no answer in time'}")
 
     async def _follow(self) -> None:
@@ -101,10 +112,14 @@ class Copy(Generic[Value]):
             fallback = tasks.create_task(self._take_old(), name=f"old {self._title}")
             while True:
                 try:
-                    self.value = self._parse(await self.watcher.next(WAIT_S))
-                    pause = 0.0
+                    value = self._parse(await self.watcher.next(WAIT_S))
+                    self.value = await self._complete(self.value, value) if self._complete else value
+                    self.refusal, pause = None, 0.0
                 except ClientError as error:
-                    self._refusal, pause = error, RETRY_S
+                    if self.value is not None and self.refusal is None:
+                        log.warning("%s: going on with the last known ones: %s", self._title, error)
+                    self.refusal, pause = error, RETRY_S
+                    self.watcher.start_over()
                 fallback.cancel()
                 self._is_answered.set()
                 await asyncio.sleep(pause)

@@ -7,6 +7,7 @@ write that must not be done twice (``is_repeatable=False``) is only tried again 
 from __future__ import annotations
 
 import asyncio
+import logging
 import random
 import ssl
 from collections.abc import Container, Mapping, Sequence
@@ -38,6 +39,10 @@ UNKNOWN: Final = ("leadership lost", "EOF", "connection reset", "i/o timeout", "
 """If it sent the request on and got no answer."""
 REFUSALS: Final = {403: Forbidden, 404: NotFound}
 REASON_SIZE_MAX: Final = 500
+WARNINGS_MAX: Final = 100
+"""Most lists of which a client warns that they may be incomplete."""
+
+log = logging.getLogger("rostra.client")
 
 
 @dataclass(slots=True)
@@ -68,6 +73,7 @@ class Http:
         self._token = settings.read_token()
         self._pool: Pool | None = None
         self._is_closed = False
+        self._warned_of: set[str] = set()
 
     def open(self) -> None:
         """Allows requests again after ``close``."""
@@ -91,11 +97,12 @@ class Http:
         timeout: float | None = None,
         is_repeatable: bool = True,
         is_blocking: bool = False,
+        warns: bool = True,
         accepted: Container[int] = (200,),
     ) -> Answer:
         """The answer, if its status is among the ``accepted``; else raises what ``rostra.client.errors`` says. ``path`` is made by
         ``path_of`` or ``path_of_key``. ``timeout`` is for all tries together. A blocking query is tried once: after a lost connection, its
-        index may mean nothing to the agent."""
+        index may mean nothing to the agent. ``warns``: of a list that rights have filtered, once for each path."""
         scope = {"dc": self._settings.datacenter} if self._settings.datacenter else {}
         text = urlencode({**scope, **(query or {})}, doseq=True)
         call = _Call(method, self._agent.prefix + path + (f"?{text}" if text else ""), body)
@@ -109,6 +116,9 @@ class Http:
                     pause = min(2 * pause, PAUSE_MAX_S)
         except TimeoutError:
             raise self._failed(call) from None
+        if warns and answer.is_filtered and call.name not in self._warned_of and len(self._warned_of) < WARNINGS_MAX:
+            self._warned_of.add(call.name)
+            log.warning("%s: results may be hidden: the token may not read all of them", call.name)
         if answer.status in accepted:
             return answer
         raise _refusal(call, answer)

@@ -4,24 +4,21 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import AsyncIterator, Mapping
-from typing import Final, TypeAlias, cast
+from collections.abc import AsyncIterator
+from typing import Final, cast
 
 from rostra.client import history
 from rostra.client.arguments import Moment, checked
-from rostra.client.connection import Answer
-from rostra.client.errors import BadAnswer, BadSetting, Conflict
-from rostra.client.following import Copies, Copy
+from rostra.client.errors import BadAnswer, BadSetting, Conflict, Forbidden
 from rostra.client.history import Dialogue, Result
 from rostra.client.http import Http, path_of_key
+from rostra.client.key_settings import SettingsCopies
 from rostra.client.values import Anything, Difference, Entry, History, KeyChange, KnownSettings, Rollback, Version
 from rostra.client.watching import Watcher, difference
 
 log = logging.getLogger("rostra.client")
 
 ANYTHING: Final = Anything.ANYTHING
-
-SettingsCopies: TypeAlias = Copies[str, Mapping[str, str]]
 
 
 class Keys:
@@ -48,12 +45,16 @@ class Keys:
         return answer.each(Entry.from_json)
 
     @checked
-    async def settings(self, prefix: str, *, timeout: float | None = None) -> KnownSettings:
+    async def settings(self, prefix: str, *, strict: bool = False, timeout: float | None = None) -> KnownSettings:
         """The values below the prefix as text, by the rest of their keys. ``shop`` means ``shop/`` here. Call it for each use: only the
         first call asks the agent, and a watch keeps the values up to date. While the agent or its servers are away, the last known ones are
-        returned."""
+        returned, and so are those of keys that the token may no longer read. ``strict`` raises ``Forbidden`` if the token may not read
+        every key below the prefix; without it, a warning is logged."""
         folder = prefix if not prefix or prefix.endswith("/") else f"{prefix}/"
-        return KnownSettings(*await self._settings.get(folder, self._http.timeout if timeout is None else timeout))
+        found, is_old = await self._settings.get(folder, self._http.timeout if timeout is None else timeout, strict=strict)
+        if strict and found.is_filtered:
+            raise Forbidden(f"settings below {folder}: the token may not read all keys with this prefix", 403)
+        return KnownSettings(found.by_name, is_old or bool(found.kept))
 
     @checked
     async def put(
@@ -144,19 +145,6 @@ class Keys:
             query["cas"] = str(expected.index if expected else 0)
         answer = await self._http.ask(method, _path(key), query, value, timeout=timeout, is_repeatable="cas" not in query)
         return answer.json() is True
-
-
-def settings_copies(http: Http) -> SettingsCopies:
-    """What ``Keys.settings`` reads. The caller closes it."""
-
-    def begin(prefix: str) -> Copy[Mapping[str, str]]:
-        def parse(answer: Answer) -> Mapping[str, str]:
-            entries = (entry for entry in answer.each(Entry.from_json) if entry.value or not entry.key.endswith("/"))  # no folders
-            return {entry.key.removeprefix(prefix): entry.value.decode(errors="surrogateescape") for entry in entries}
-
-        return Copy(f"settings below {prefix}", Watcher(http, path_of_key(prefix), {"recurse": ""}), parse)
-
-    return Copies(begin)
 
 
 def _query(stale: bool, **more: str) -> dict[str, str]:

@@ -249,8 +249,8 @@ class Rollback:
 
 
 class KnownSettings(Mapping[str, str]):
-    """The values below a prefix as text, by the rest of their keys. ``is_old``: the agent or its servers are away, so that they may have
-    changed."""
+    """The values below a prefix as text, by the rest of their keys. ``is_old``: they may have changed, because the agent or its
+    servers are away, or the token has lost a right."""
 
     def __init__(self, values: Mapping[str, str], is_old: bool) -> None:
         self.is_old = is_old

@@ -10,6 +10,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Hashable, Mapping
+from functools import partial
 from typing import Final, TypeVar
 
 from rostra.client.connection import Answer
@@ -32,14 +33,13 @@ log = logging.getLogger("rostra.client")
 
 
 class Watcher:
-    """The answers to one read. Between two calls of ``next``, no connection is in use."""
+    """The answers to one read. Between two calls of ``next``, no connection is in use. ``warns`` is as in ``Http.ask``."""
 
-    def __init__(self, http: Http, path: str, query: Query | None = None) -> None:
-        self._http = http
-        self._path = path
+    def __init__(self, http: Http, path: str, query: Query | None = None, *, warns: bool = True) -> None:
+        self._ask_agent = partial(http.ask, "GET", path, is_blocking=True, warns=warns, accepted=(200, 404))
         self._query = query or {}
         self._index = 0
-        self._last: tuple[int, int] | None = None
+        self._last: tuple[int, int, bool] | None = None
         self.is_current = False
         """Whether the agent answered the last query."""
         self.failure = ""
@@ -53,7 +53,7 @@ class Watcher:
         while True:
             began = clock()
             if (answer := await self._ask(wait)) is not None:
-                seen = answer.status, hash(answer.body)
+                seen = answer.status, hash(answer.body), answer.is_filtered
                 if seen != self._last:
                     self._last = seen
                     return answer
@@ -63,16 +63,18 @@ class Watcher:
             else:
                 pause = PAUSE_MIN_S
 
+    def start_over(self) -> None:
+        """Makes ``next`` return the answer of that moment, also if it is the same as the last one."""
+        self._index, self._last = 0, None
+
     async def stale(self) -> Answer:
         """The answer that the agent can give without a leader."""
-        return await self._http.ask("GET", self._path, {**self._query, "stale": ""}, is_blocking=True, accepted=(200, 404))
+        return await self._ask_agent({**self._query, "stale": ""})
 
     async def _ask(self, wait: float) -> Answer | None:
         blocking = {"index": str(self._index), "wait": f"{wait:.0f}s"} if self._index else {}
         try:
-            answer = await self._http.ask(
-                "GET", self._path, {**self._query, **blocking}, timeout=wait + wait / 16 + ANSWER_S, is_blocking=True, accepted=(200, 404)
-            )
+            answer = await self._ask_agent({**self._query, **blocking}, timeout=wait + wait / 16 + ANSWER_S)
         except (NotReachable, Refused) as error:
             is_last_word = isinstance(error, Refused) and error.status < 500
             if self.is_current and not is_last_word:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Any
 
+from rostra.common.access.levels import Resource
 from rostra.common.model.proto import event_to_proto
 from rostra.local.events import EventLog
 from rostra.local.guard import Guard
@@ -20,9 +21,12 @@ class EventServicer(event_pb2_grpc.EventServiceServicer):
         self._callers = callers
 
     async def WatchEvents(self, request: event_pb2.WatchEventsRequest, context: Any) -> AsyncIterator[event_pb2.WatchEventsResponse]:
-        is_first = True
+        hid: bool | None = None  # as the last message said
         async for arrived in self._log.follow(request.name, request.after_id):
-            events = Guard(await present_caller(self._callers)).visible_events(arrived.events)
-            if events or arrived.lost or is_first:
-                yield event_pb2.WatchEventsResponse(events=map(event_to_proto, events), lost=arrived.lost, resumed=arrived.resumed)
-                is_first = False
+            guard = Guard(await present_caller(self._callers))
+            events, hides = guard.visible_events(arrived.events), guard.may_hide(Resource.EVENT, request.name)
+            if events or arrived.lost or hides != hid:
+                yield event_pb2.WatchEventsResponse(
+                    events=map(event_to_proto, events), lost=arrived.lost, resumed=arrived.resumed, may_hide=hides
+                )
+                hid = hides

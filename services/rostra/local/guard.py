@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from rostra.common.access.caller import Caller
+from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import Check, Service
 from rostra.common.model.events import Event
@@ -67,6 +68,14 @@ class Guard:
         else:
             self._caller.require(Resource.NODE, Level.WRITE, state.node.name)
         self._replace(state, [check])
+
+    def may_hide(self, resource: Resource, name: str = "") -> bool:
+        """Whether a list of the entries with this name, or without a name of all, may lack some."""
+        return self._caller is not None and may_hide(self._caller, resource, name)
+
+    def may_hide_checks(self, state: LocalState, service: str = "") -> bool:
+        """The same for the entries of this node and its services."""
+        return self.may_hide(Resource.NODE, state.node.name) or self.may_hide(Resource.SERVICE, service)
 
     def visible_services(self, services: Iterable[Service]) -> Iterable[Service]:
         if self._caller is None:

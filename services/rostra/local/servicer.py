@@ -147,7 +147,8 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
             for service in guard.visible_services(self._asked(request.service_id))
             if service.id > request.after and request.service_name in ("", service.name) and (wanted is None or wanted(service))
         )
-        answer = agent_pb2.ListLocalServicesResponse()
+        is_selected = request.service_id or request.service_name  # then a missing right is an error
+        answer = agent_pb2.ListLocalServicesResponse(may_hide=not is_selected and guard.may_hide(Resource.SERVICE))
         answer.next = first_page(answer.services, services, lambda service: service.id, paged=request.paged)
         answer.more = bool(answer.next)
         return answer
@@ -211,7 +212,7 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
             for check in self._asked_checks(guard, request.concerning)
             if check.check_id > request.after and (wanted is None or wanted(check))
         )
-        answer = agent_pb2.ListLocalChecksResponse()
+        answer = agent_pb2.ListLocalChecksResponse(may_hide=not request.concerning and guard.may_hide_checks(self._driver.state))
         answer.next = first_page(answer.checks, checks, lambda check: check.check_id, paged=request.paged)
         answer.more = bool(answer.next)
         return answer
@@ -230,6 +231,7 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
     async def ListRefusedEntries(self, request: agent_pb2.ListRefusedEntriesRequest, context: Any) -> agent_pb2.ListRefusedEntriesResponse:
         guard = await self._guard()
         state, name, answer = self._driver.state, request.service_name.lower(), agent_pb2.ListRefusedEntriesResponse()
+        answer.may_hide = guard.may_hide_checks(state, request.service_name)
         if name and not any(service.name.lower() == name for service in guard.visible_services(state.services().values())):
             return answer
         entries = (

@@ -166,6 +166,7 @@ def test_a_refused_login_leaves_the_file_alone_and_one_without_a_place_for_the_s
 
 
 FILTERED = {"X-Consul-Results-Filtered-By-ACLs": "true"}
+KEY = {"Key": "app/a", "Value": "eA==", "Flags": 0, "LockIndex": 0, "CreateIndex": 1, "ModifyIndex": 1}
 
 
 @pytest.mark.parametrize(
@@ -212,6 +213,26 @@ def test_keys_that_are_hidden_are_reported_and_a_list_that_is_not_empty_is_not(r
     agent.answers |= {"GET /v1/kv/app/": (404, ""), "GET /v1/catalog/datacenters": ["dc1"]}
     assert rostra("kv", "get", "-keys", "app/").err.startswith("Results may be hidden: ")
     assert rostra("catalog", "datacenters").err == ""
+
+
+@pytest.mark.parametrize(
+    ("words", "path", "found"),
+    [
+        ("kv export app/", "kv/app/", (404, "")),
+        ("kv export app/", "kv/app/", [KEY]),
+        ("kv get -recurse app/", "kv/app/", [KEY]),
+        ("kv get -keys app/", "kv/app/", ["app/a"]),
+        ("watch -type keyprefix -prefix app/", "kv/app/", [KEY]),
+        ("catalog services", "catalog/services", {"web": []}),
+    ],
+)
+def test_a_command_warns_once_of_a_list_that_may_be_incomplete(rostra: Rostra, agent: FakeAgent, words: str, path: str, found) -> None:
+    agent.answers |= {f"GET /v1/{path}": found, "GET /v1/agent/self": {}}
+    plain = rostra(*words.split())
+    agent.headers = FILTERED
+    filtered = rostra(*words.split())
+    assert (filtered.code, filtered.out, plain.err) == (exits.OK, plain.out, "")
+    assert (filtered.err.startswith("Results may be hidden: "), filtered.err.count("\n")) == (True, 1)
 
 
 def test_what_is_appended_to_a_token_replaces_nothing(rostra: Rostra, agent: FakeAgent) -> None:

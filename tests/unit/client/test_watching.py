@@ -233,6 +233,19 @@ async def test_settings_follow_a_prefix_and_outlast_the_agent(
     assert (settings, settings.is_old) == ({"colour": "blue"}, True)
 
 
+async def test_settings_outlast_a_refused_token_with_one_warning(
+    agent: SmallAgent, client: Client, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(copies, "RETRY_S", 0.01)
+    agent.script(answer([key("shop/colour", "blue")]), *[answer(b"ACL not found", 403)] * 1000)
+    await client.keys.settings("shop")
+    await until(lambda: len(agent.requests) > 3)
+    settings = await client.keys.settings("shop")
+    assert (settings, settings.is_old, caplog.text.count("going on with the last known ones")) == ({"colour": "blue"}, True, 1)
+    with pytest.raises(Forbidden, match="ACL not found"):
+        await client.keys.settings("shop", strict=True)
+
+
 async def test_a_read_is_stale_only_if_the_caller_allows_it(agent: SmallAgent, client: Client) -> None:
     agent.script(*[answer([])] * 10)
     for options in ({}, {"stale": True}):

@@ -61,9 +61,14 @@ class StreamedAnswer(Struct, frozen=True):
 
 
 FILTERED: Final[Header] = (b"X-Consul-Results-Filtered-By-ACLs", b"true")
-"""Sent if the answer lacks entries that the token may not read."""
+"""Sent if the answer may lack entries that the token may not read."""
 DONE: Final = Answer()
 """Consul's answer to a successful write to the agent: 200 without a body."""
+
+
+def filtered_if(may_hide: bool) -> tuple[Header, ...]:
+    """The headers that say whether a list may lack entries."""
+    return (FILTERED,) if may_hide else ()
 
 
 def json_answer(body: bytes, *, status: int = 200, headers: Sequence[Header] = ()) -> Answer:

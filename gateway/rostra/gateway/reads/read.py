@@ -19,6 +19,7 @@ class Read:
         "consistency",
         "gzip",
         "is_cached",
+        "limited",
         "lookup",
         "match",
         "near",
@@ -45,6 +46,7 @@ class Read:
         near: str = "",
         gzip: bool = False,
         token_need: TokenNeed = TokenNeed.NEVER,
+        limited: tuple[bool, ...] = (),
     ) -> None:
         self.lookup = lookup
         self.topics = topics or lookup.topics
@@ -57,11 +59,13 @@ class Read:
         self.near = near
         self.gzip = gzip
         self.token_need = token_need
+        self.limited = limited
+        """See ``limited_topics``."""
         self.is_cached = cacheable and options.cached
         self.consistency = Consistency.STALE if self.is_cached else options.consistency
         """Consistency to request from the views. ``?cached`` reads the view as it is: like Consul's cache, it is kept up to date in the
         background (https://developer.hashicorp.com/consul/api-docs/features/caching)."""
-        self.variant: Variant = (pretty, gzip, self.is_cached, options.consistency.value, token_need)
+        self.variant: Variant = (pretty, gzip, self.is_cached, options.consistency.value, token_need, limited)
         """Key of this read's responses in ``results.encoded_responses``."""
 
     def at(self, contact: Contact) -> Read:
@@ -71,4 +75,4 @@ class Read:
             return self
         options = replace(self.options, consistency=Consistency.DEFAULT, max_stale_s=0.0)
         return Read(self.lookup, self.results, options, topics=self.topics, text=self.text, match=self.match, pretty=self.pretty,
-                    near=self.near, gzip=self.gzip, token_need=self.token_need)  # fmt: skip
+                    near=self.near, gzip=self.gzip, token_need=self.token_need, limited=self.limited)  # fmt: skip

@@ -25,11 +25,12 @@ from rostra.common.role_clients import catalog
 from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.errors import Busy, NoPath, RostraError, Unavailable, Unsupported
 from rostra.gateway import metrics
-from rostra.gateway.http.answer import FILTERED, Answer, Header, StreamedAnswer, encode, error_answer, json_answer
+from rostra.gateway.http.answer import FILTERED, Answer, Header, StreamedAnswer, encode, error_answer, filtered_if, json_answer
 from rostra.gateway.http.compression import GZIP, LARGE_BYTES, MIN_BYTES, compress, compressed, is_worth_it
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import ReadOptions
 from rostra.gateway.reads.anonymous import NEEDS_TOKEN, TokenNeed, need_headers, token_need
+from rostra.gateway.reads.hidden import may_lack_entries
 from rostra.gateway.reads.large_lists import FirstReads, is_for_size, is_indented_in_parts, list_answer, listed_parts, view_parts
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
@@ -152,6 +153,7 @@ class Reads:
         near: str = "",
         gzip: bool = False,
         rights: Rights = EVERYBODY,
+        limited: tuple[bool, ...] = (),
     ) -> Read:
         """Prepares a read. ``text`` is a filter expression, and ``match`` its compiled form, unless the lookup applies it. ``rights``
         decide what the answer shows."""
@@ -161,7 +163,7 @@ class Reads:
         results = self.results.get((topics, lookup.key, text), render, lookup.signal, lookup.since, key_bytes)
         need = token_need(rights, topics, has_filter=bool(text))
         return Read(lookup, results, options, topics=topics, text=text, match=match, pretty=pretty, cacheable=cacheable, near=near,
-                    gzip=gzip, token_need=need)  # fmt: skip
+                    gzip=gzip, token_need=need, limited=limited)  # fmt: skip
 
     async def answer(self, read: Read, *, may_block: bool = True) -> Answer | StreamedAnswer:
         """Returns the answer once it is due, or at once if it may not block. An error becomes an answer with the same headers."""
@@ -235,7 +237,8 @@ class Reads:
         if present is None:
             answer = read_answer(read, results.formatted_body(read.pretty), reading)
         else:
-            headers = (*need_headers(read.token_need, reading.views), *contact_headers(results.index, reading.contact))
+            hidden = filtered_if(may_lack_entries(read.limited, reading.views))
+            headers = (*need_headers(read.token_need, reading.views), *hidden, *contact_headers(results.index, reading.contact))
             answer = present(results.body, read.pretty, headers)
         if not read.gzip or len(answer.body) < MIN_BYTES:
             return answer

@@ -49,8 +49,9 @@ NO_LOAD: Final = -1
 """A load number that no view has."""
 
 
-Variant: TypeAlias = tuple[bool, bool, bool, int, int]
-"""What the responses of one result set differ by: indented, compressed, cached, the requested ``Consistency`` and the ``TokenNeed``."""
+Variant: TypeAlias = tuple[bool, bool, bool, int, int, tuple[bool, ...]]
+"""What the responses of one result set differ by: indented, compressed, cached, the requested ``Consistency``, the ``TokenNeed``, and
+the ``limited_topics``."""
 
 
 Signal: TypeAlias = Callable[[Sequence[View]], int] | None

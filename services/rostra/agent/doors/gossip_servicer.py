@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 from grpc import aio
 
 from rostra.common.access.caller import Caller
+from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Level, Resource
 from rostra.common.role_clients.calls import messages_of
 from rostra.common.rpc.hold_time import HOLD_S
@@ -39,12 +40,13 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
 
     async def ListMembers(self, request: gossip_pb2.ListMembersRequest, context: Any) -> gossip_pb2.ListMembersResponse:
         caller = await present_caller(self._callers)
+        hides = _may_hide(caller, request.name)
         while True:
             page = await _ask(self._role.ListMembers, request, context)
             visible = [member for member in page.members if _sees(caller, member.name)]
             if visible or not page.more:
                 after = visible[-1].name if page.more else ""  # that of the role may be a hidden name
-                return gossip_pb2.ListMembersResponse(members=visible, settled=page.settled, more=page.more, next=after)
+                return gossip_pb2.ListMembersResponse(members=visible, settled=page.settled, more=page.more, next=after, may_hide=hides)
             request = gossip_pb2.ListMembersRequest(pool=request.pool, status=request.status, paged=True, after=page.members[-1].name)
 
     async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
@@ -53,7 +55,8 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
             page = await _ask(self._role.ListCoordinates, request, context)
             visible = [each for each in page.coordinates if _sees(caller, each.name)]
             if visible or not page.more:
-                return gossip_pb2.ListCoordinatesResponse(coordinates=visible, more=page.more, next=visible[-1].name if page.more else "")
+                after = visible[-1].name if page.more else ""
+                return gossip_pb2.ListCoordinatesResponse(coordinates=visible, more=page.more, next=after, may_hide=_may_hide(caller))
             request = gossip_pb2.ListCoordinatesRequest(pool=request.pool, paged=True, after=page.coordinates[-1].name)
 
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
@@ -95,3 +98,7 @@ async def _ask(method: aio.UnaryUnaryMultiCallable[Request, Response], request: 
 
 def _sees(caller: Caller | None, node: str) -> bool:
     return caller is None or caller.allows(Resource.NODE, Level.READ, node)
+
+
+def _may_hide(caller: Caller | None, node: str = "") -> bool:
+    return caller is not None and may_hide(caller, Resource.NODE, node)

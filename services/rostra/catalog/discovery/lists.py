@@ -210,7 +210,7 @@ class CatalogLists:
             name, coordinate = named
             return gossip_pb2.MemberCoordinate(name=name, coordinate=coordinate_to_proto(coordinate)) if sees_node(caller, name) else None
 
-        answer = catalog_pb2.ListNodeCoordinatesResponse()
+        answer = catalog_pb2.ListNodeCoordinatesResponse(may_hide=caller.hides_any(Resource.NODE))
         await page.fill(answer.coordinates, found, shown, time_slice)
         answer.next = page.next
         return answer

@@ -23,6 +23,7 @@ from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
 from rostra.catalog.store.visibility import CATALOG, visible_set
 from rostra.common.access.caller import Caller
+from rostra.common.access.hiding import may_hide, may_hide_instances
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.filters import CHECK, SERVICE, SUMMARY, Predicate, Schema, compile_filter, schemas_of
@@ -181,6 +182,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     async def ListNodes(self, request: catalog_pb2.ListNodesRequest, context: Any) -> catalog_pb2.ListNodesResponse:
         wanted = _wanted(request.options, self._schemas.node)
         meta, caller = await self._read(request.header, request.options, lambda: (NODES,))
+        meta.may_hide = may_hide(caller, Resource.NODE)
         return await self._lists.nodes(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
@@ -188,6 +190,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         wanted = _wanted(request.options, SUMMARY)
         topics = (SERVICES, NODES) if request.node_meta else (SERVICES,)
         meta, caller = await self._read(request.header, request.options, lambda: topics)
+        meta.may_hide = may_hide_instances(caller) if request.node_meta else may_hide(caller, Resource.SERVICE)
         return await self._lists.services(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
@@ -196,6 +199,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     ) -> catalog_pb2.ListServiceInstancesResponse:
         topic, wanted = _service_topic(request), _wanted(request.options, self._schemas.instance)
         meta, caller = await self._read(request.header, request.options, lambda: (topic,))
+        meta.may_hide = may_hide_instances(caller, service=request.service)
         return await self._lists.instances(request, meta, caller, wanted)
 
     @stream_in_any_datacenter(CatalogServiceStub)
@@ -206,6 +210,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         consistency = consistency_from_proto(request.options.consistency)
         await self._reads.wait(consistency, timeout_s(request.header))
         more, read_at, watch = asyncio.Event(), None, InstanceWatch(request, wanted)
+        hides = False
         async with self._reads.waking(more, topic):
             while await more.wait():
                 more.clear()
@@ -214,8 +219,9 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
                 index = queries.last_change(self._state, (topic,))
                 if (version := (index, visible_set(caller, CATALOG))) == read_at:
                     continue  # every login wakes every watch
-                read_at, meta = version, self._reads.meta(index, consistency)
-                if await watch.update(self._state.store, caller):
+                hid, hides = hides, may_hide_instances(caller, service=request.service)
+                read_at, meta = version, self._reads.meta(index, consistency, may_hide=hides)
+                if await watch.update(self._state.store, caller) or hides != hid:
                     async for part in watch.parts(meta):
                         yield part
                         if part.more:
@@ -232,6 +238,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
             return (Topic(TopicKind.NODE, fold(request.node if node is None else node.name)),)
 
         meta, caller = await self._read(request.header, request.options, topics)
+        meta.may_hide = may_hide_instances(caller, node=request.node)
         return await self._lists.node_services(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
@@ -248,12 +255,14 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
             case _:
                 raise BadRequest("a node, a service or a state is required", field="scope")
         meta, caller = await self._read(request.header, request.options, lambda: topics)
+        meta.may_hide = may_hide_instances(caller, node=request.node, service=request.service)
         return await self._lists.checks(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
     async def ListInventory(self, request: catalog_pb2.ListInventoryRequest, context: Any) -> catalog_pb2.ListInventoryResponse:
         wanted = _wanted(request.options, self._schemas.instance)
         meta, caller = await self._read(request.header, request.options, lambda: (SERVICES_WITH_INSTANCES, NODES, ANY_CHECKS))
+        meta.may_hide = may_hide_instances(caller)
         return await self._lists.inventory(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)

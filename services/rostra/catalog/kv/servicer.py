@@ -22,6 +22,7 @@ from rostra.catalog.serving.transaction_reads import visible_result, without_clu
 from rostra.catalog.store.key_history import MAX_BYTES
 from rostra.catalog.store.visibility import sees_key
 from rostra.common.access.caller import Caller, unrestricted
+from rostra.common.access.hiding import may_hide_keys, may_hide_results
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
@@ -102,7 +103,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         consistency = consistency_from_proto(request.consistency)
         wanted = KeyPrefix(request.prefix, request.names_only, request.separator)
         found = await self._large_reads.list_keys(wanted, consistency, timeout_s(request.header), after=request.after, limit=request.limit)
-        meta: common_pb2.ReadMeta | None = self._reads.meta(found.index, consistency, found.contact)
+        meta: common_pb2.ReadMeta | None = self._reads.meta(found.index, consistency, found.contact, may_hide=found.may_hide)
         async with aclosing(found.parts):
             async for part in found.parts:
                 if request.names_only and request.takes_names:
@@ -154,7 +155,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         caller = await self._reads.caller(header, consistency if only_reads else Consistency.DEFAULT)
         if (refusal := self._refusal("Transact", transaction, caller, header)) is not None:
             return keys_pb2.TransactResponse(result=refusal)
-        transaction = without_clues(transaction, caller)
+        may_hide, transaction = may_hide_results(caller, transaction), without_clues(transaction, caller)
         if only_reads:
             await self._reads.wait(consistency, timeout_s(header))
             state = self._state
@@ -165,7 +166,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                     transaction, request_id=header.request_id, timeout_s=timeout_s(header), author=client_author(caller.accessor_id)
                 )
                 recording.outcome = CommandOutcome(index, None, result)
-        return keys_pb2.TransactResponse(result=transaction_result_to_proto(visible_result(result, caller)), index=index)
+        return keys_pb2.TransactResponse(result=transaction_result_to_proto(visible_result(result, caller)), index=index, may_hide=may_hide)
 
     @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def StreamTransaction(
@@ -180,16 +181,16 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         if (refusal := self._refusal("StreamTransaction", transaction, caller, request.header)) is not None:
             yield keys_pb2.StreamTransactionResponse(result=refusal)
             return
-        index, is_empty = self._state.applied_index, True
+        index, is_empty, may_hide = self._state.applied_index, True, may_hide_results(caller, transaction)
         for number, part in enumerate(read_transaction_in_parts(self._state, without_clues(transaction, caller))):
             if number and time_slice.is_over():
                 await time_slice.next()
             visible = visible_result(part, caller)
             if visible.results or visible.errors:  # empty parts would tell how many keys are hidden
                 is_empty = False
-                yield keys_pb2.StreamTransactionResponse(result=transaction_result_to_proto(visible), index=index)
+                yield keys_pb2.StreamTransactionResponse(result=transaction_result_to_proto(visible), index=index, may_hide=may_hide)
         if is_empty:
-            yield keys_pb2.StreamTransactionResponse(index=index)
+            yield keys_pb2.StreamTransactionResponse(index=index, may_hide=may_hide)
 
     @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def ListKeyVersions(self, request: keys_pb2.ListKeyVersionsRequest, context: Any) -> keys_pb2.ListKeyVersionsResponse:
@@ -204,6 +205,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         else:
             raise BadRequest("Missing key name", field="key")
         answer = keys_pb2.ListKeyVersionsResponse(meta=self._reads.meta(self._state.applied_index, consistency))
+        answer.meta.may_hide = request.with_prefix and may_hide_keys(caller, request.key)
         for _ in fill_page(answer, request, self._state, partial(sees_key, caller)):
             if time_slice.is_over():
                 await time_slice.next()
@@ -252,6 +254,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                     await self._reads.wait_for_leader(Consistency.DEFAULT, timeout_s(request.header))
                     before = scope
                     caller, scope = await self._watcher(request)
+                    may_hide = request.with_prefix and may_hide_keys(caller, request.key)
                     deltas = publisher.after(cursor) if cursor is not None and scope == before else None
                     if deltas is None:
                         snapshot = publisher.snapshot()
@@ -260,14 +263,14 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                         while unsent:
                             await self._watcher(request)  # a slow client may take minutes
                             part = snapshot.next_part()
-                            yield _changes(part.entries, caller, scope, cursor, present=True, more=part.more)
+                            yield _changes(part.entries, caller, scope, cursor, may_hide=may_hide, present=True, more=part.more)
                             unsent = part.more
                             if unsent and time_slice.is_over():
                                 await time_slice.next()
                         continue
                     for delta in deltas:
                         cursor = delta.index
-                        message = _changes(delta.entries, caller, scope, cursor)
+                        message = _changes(delta.entries, caller, scope, cursor, may_hide=may_hide)
                         if message.changed or message.removed:
                             yield message
                     await more.wait()
@@ -306,10 +309,10 @@ def _transaction(message: keys_pb2.Transaction) -> Transaction:
 
 
 def _changes(
-    entries: bytes, caller: Caller, scope: str, index: int, *, present: bool = False, more: bool = False
+    entries: bytes, caller: Caller, scope: str, index: int, *, may_hide: bool, present: bool = False, more: bool = False
 ) -> keys_pb2.WatchKeysResponse:
     """The message about the changes that the caller may see."""
-    message = keys_pb2.WatchKeysResponse(present=present, more=more)
+    message = keys_pb2.WatchKeysResponse(present=present, more=more, may_hide=may_hide)
     if not more:
         message.position.cluster_id, message.position.index = scope, index
     for entry in catalog_stream_pb2.TopicDelta.FromString(entries).entries:

@@ -25,6 +25,7 @@ from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
 from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
+from rostra.common.access.hiding import may_hide_instances
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.proto_queries import query_to_proto
@@ -71,6 +72,7 @@ class QueryExecution:
     async def _find(self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse) -> None:
         """Adds the instances in this datacenter."""
         caller, store = await self._access.caller(), self._driver.state.store
+        answer.meta.may_hide = may_hide_instances(caller, service=query.service.service)
         start = origin(store, request.near or query.service.near, request.agent, request.client)
         found: Iterable[ServiceInstance] = await self._selected(query, caller, store, 0 if start else request.limit)
         if start:
@@ -87,6 +89,7 @@ class QueryExecution:
     ) -> None:
         """Adds a page of the instances in this datacenter. Its keys begin with the datacenter."""
         caller, (_, node, service_id) = await self._access.caller(), page.after
+        answer.meta.may_hide = may_hide_instances(caller, service=query.service.service)
         found = Entries(lambda: self._driver.state.store, page).live_instances(fold(query.service.service), (node, service_id))
         entries = (((self._datacenters.own, *key), each if _is_found(query, caller, each) else None) for key, each in found)
         await page.fill(answer.instances, entries, partial(instance_message, without_outputs=request.without_check_outputs))
@@ -159,6 +162,7 @@ class QueryExecution:
         )
         found = await self._datacenters.ask_soon(_execute, there, datacenter, DATACENTER_S)
         answer.datacenter, answer.sorted, answer.next = found.datacenter, found.sorted, found.next
+        answer.meta.may_hide |= found.meta.may_hide
         answer.instances.extend(found.instances)
 
     async def _others(self, failover: QueryFailover) -> Sequence[str]:

@@ -80,6 +80,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         def listed(query: PreparedQuery) -> queries_pb2.PreparedQuery | None:
             return query_to_proto(_shown(query, caller)) if _is_listed(query, caller) else None
 
+        answer.meta.may_hide = caller.hides_any(Resource.QUERY) and not _manages(caller)
         page = NamedPage(request, "queries", max_bytes=RAISED_BYTES)
         found = Entries(lambda: self._state.store, page).of_table(lambda store: store.queries)
         await page.fill(answer.queries, found, listed, await begin_request())
@@ -95,7 +96,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         answer = await self._execution.run(query, request)
         if not is_forwarded and not request.after:
             metrics.QUERIES_EXECUTED.labels(("elsewhere" if answer.failovers else "here") if answer.instances else "nowhere").inc()
-        answer.meta.CopyFrom(self._reads.meta(ANSWER_INDEX, consistency))
+        answer.meta.CopyFrom(self._reads.meta(ANSWER_INDEX, consistency, may_hide=answer.meta.may_hide))
         return answer
 
     @in_any_datacenter(QueryServiceStub)

@@ -15,6 +15,7 @@ from rostra.catalog.serving.read_service import DEFAULT_WAIT_S, FreshReads
 from rostra.catalog.store.topic_types import normalized
 from rostra.catalog.store.topic_walks import count_entries
 from rostra.catalog.store.visibility import sees_key
+from rostra.common.access.hiding import may_hide_keys
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import schemas_of
 from rostra.common.model.consistency import Consistency, Contact
@@ -94,7 +95,8 @@ class LargeReads:
             limit=limit,
             sees=None if sees_all else partial(sees_key, caller),
         )
-        return ListedKeys(found.index, self._contact(consistency), _key_pages(found.parts(), time_slice))
+        pages = _key_pages(found.parts(), time_slice)
+        return ListedKeys(found.index, self._contact(consistency), pages, may_hide_keys(caller, wanted.prefix))
 
     def _contact(self, consistency: Consistency) -> Contact:
         meta = self._reads.meta(0, consistency)

@@ -105,7 +105,7 @@ class FreshReads:
         """How fresh an answer is that is read right after ``wait``. Unless it is stale, the leader has just confirmed it."""
         return self._contact() if consistency is Consistency.STALE else CONFIRMED
 
-    def meta(self, index: int, consistency: Consistency, contact: Contact | None = None) -> common_pb2.ReadMeta:
+    def meta(self, index: int, consistency: Consistency, contact: Contact | None = None, *, may_hide: bool = False) -> common_pb2.ReadMeta:
         """Describes an answer that was read just now, and last changed at ``index``. ``contact``: by default that of this moment."""
         contact = contact or self._contact()
         return common_pb2.ReadMeta(
@@ -113,6 +113,7 @@ class FreshReads:
             known_leader=contact.known_leader,
             last_contact_ms=contact.last_contact_ms,
             consistency=common_pb2.Consistency.ValueType(consistency.value),
+            may_hide=may_hide,
         )
 
     def _contact(self) -> Contact:

@@ -22,6 +22,7 @@ from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.sessions.election import Candidate
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.catalog.store.store import fold
+from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Level, Resource
 from rostra.common.durations import format_go_duration, parse_duration
 from rostra.common.model.authors import client_author
@@ -123,6 +124,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
 
         answer = sessions_pb2.ListSessionsResponse(meta=meta)
         await page.fill(answer.sessions, found, shown, await begin_request())
+        answer.meta.may_hide = not (key and answer.sessions) and may_hide(caller, Resource.SESSION, request.node)
         answer.next = page.next
         return answer
 

@@ -54,7 +54,7 @@ def _nodes(options: Namespace) -> list[Node]:
     if options.node_meta:
         query["node-meta"] = [f"{key}:{value}" for key, value in options.node_meta]
     path = path_of("catalog", "service", options.service) if options.service else "/v1/catalog/nodes"
-    nodes: list[Node] = Api(options).get(path, "listing nodes", list, query)
+    nodes: list[Node] = Api(options, prints_lists=True).get(path, "listing nodes", list, query)
     return nodes
 
 
@@ -98,7 +98,7 @@ def run_services(arguments: Sequence[str]) -> None:
 def _services(options: Namespace) -> Mapping[str, list[str]]:
     """Tags by service name."""
     query = {"node-meta": [f"{key}:{value}" for key, value in options.node_meta]} if options.node_meta else {}
-    api = Api(options)
+    api = Api(options, prints_lists=True)
     if not options.node:
         services: Mapping[str, list[str]] = api.get("/v1/catalog/services", "listing services", dict, query)
         return services

@@ -30,7 +30,7 @@ def run(arguments: Sequence[str]) -> None:
     )
     add_server_flags(parser)
     options = parser.parse(arguments)
-    argument, api = key_argument(options.arguments), Api(options)
+    argument, api = key_argument(options.arguments), Api(options, prints_lists=True)
     entries = _entries(_read(api, path_of_key(KeyStore(api).name_of(argument, is_prefix=True))))
     print_bytes(("[\n" + ",\n".join(entries) + "\n]\n" if entries else "[]\n").encode())
 

@@ -38,7 +38,7 @@ def run(arguments: Sequence[str]) -> None:
 
         print_past(options)
         return
-    argument, store = key_argument(options.arguments), KeyStore(Api(options))
+    argument, store = key_argument(options.arguments), KeyStore(Api(options, prints_lists=True))
     key = store.name_of(argument, is_prefix=options.keys or options.recurse)
     if options.keys:
         for name in store.names(key, options.separator):

@@ -37,7 +37,7 @@ def run(arguments: Sequence[str]) -> None:
     if options.enable or options.disable:
         _change(options)
     else:
-        _show(Api(options), options.node)
+        _show(Api(options, prints_lists=True), options.node)
 
 
 def _check(options: Namespace) -> None:

@@ -40,7 +40,7 @@ def run(arguments: Sequence[str]) -> int:
     except re.error as error:
         raise BadRequest(f"Failed to compile the -status expression {options.status!r}: {error}", field="status") from None
     query = {"segment": options.segment, **({"wan": "1"} if options.wan else {}), **({"filter": options.filter} if options.filter else {})}
-    api = Api(options)
+    api = Api(options, prints_lists=True)
     found: list[Member] = api.get("/v1/agent/members", "retrieving members", list, query)
     if not found and not (api.has_token or options.filter or options.wan):  # an agent is always a member itself
         complain(HOW_TO_SIGN_IN)

@@ -24,7 +24,7 @@ def run_list(arguments: Sequence[str]) -> None:
     parser = _parser("list", "Lists the prepared queries. A name that ends in * is a template: it answers all names that begin so.")
     _add_format(parser)
     options = parser.parse(arguments)
-    queries = sorted(_all(Api(options)), key=lambda query: (query["Name"], query["ID"]))
+    queries = sorted(_all(Api(options, prints_lists=True)), key=lambda query: (query["Name"], query["ID"]))
     if options.format == "json":
         print_json(queries)
     elif not queries:
@@ -100,7 +100,7 @@ def run_execute(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     (name,) = _arguments(options, "the name or ID of a query")
     wanted = {"near": options.near, "limit": str(options.limit or "")}
-    found = _ask(Api(options), name, "execute", {key: value for key, value in wanted.items() if value})
+    found = _ask(Api(options, prints_lists=True), name, "execute", {key: value for key, value in wanted.items() if value})
     instances = found["Nodes"] or []
     if options.format == "json":
         print_json(found)

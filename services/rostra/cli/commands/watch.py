@@ -50,7 +50,7 @@ def run(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     given = {name: value for name in Watched._fields[1:] if (value := getattr(options, name))}
     follower = Follower(Watched(options.type, **given), RETRY_S, RETRY_MAX_S)
-    api = Api(options)
+    api = Api(options, prints_lists=True)
     api.get("/v1/agent/self", "querying Consul agent", dict)
     if not options.arguments:
         answer = api.block(follower.path, "querying Consul agent", 0, follower.query, may_be_missing=True)

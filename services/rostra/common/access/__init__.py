@@ -8,6 +8,7 @@
 ``grants``       the permissions of a token, from its policies, roles and identities
 ``questions``    asks permissions about one name or prefix; ``proto`` has questions and verdicts as messages
 ``caller``       who a request acts for
+``hiding``       whether a list may lack entries for want of rights
 ``operations``   the rights that operations through gossip need
 ``modes``        off, report or on: what processes compare
 """

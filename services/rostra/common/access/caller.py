@@ -46,6 +46,14 @@ class Caller:
         """Whether ``level`` is granted on at least one name."""
         return self.permissions[resource].highest().level >= level
 
+    def hides(self, resource: Resource, name: str) -> bool:
+        """Whether lists leave out the entries with this name. It decides no request, so report mode does not report it."""
+        return not self.permissions.allows(resource, Level.READ, name)
+
+    def hides_any(self, resource: Resource, prefix: str = "") -> bool:
+        """Whether ``hides`` is true of a name that begins with ``prefix``, also of one that does not exist."""
+        return not self.permissions[resource].allows_all(prefix, Level.READ)
+
     def require(self, resource: Resource, level: Level, name: str = "") -> None:
         """Raises ``PermissionDenied`` if ``level`` is not granted on this name."""
         if not self.allows(resource, level, name):
@@ -92,6 +100,12 @@ class ReportingCaller(Caller):
     def allows_any(self, resource: Resource, level: Level) -> bool:
         return resource is not Resource.ACL or super().allows_any(resource, level)
 
+    def hides(self, resource: Resource, name: str) -> bool:
+        return False
+
+    def hides_any(self, resource: Resource, prefix: str = "") -> bool:
+        return False
+
     def visible_set(self, *resources: Resource) -> str:
         return unrestricted().visible_set(*resources)
 
@@ -115,6 +129,12 @@ class JointCaller(Caller):
 
     def allows_any(self, resource: Resource, level: Level) -> bool:
         return self._further.allows_any(resource, level) or self._token.allows_any(resource, level)
+
+    def hides(self, resource: Resource, name: str) -> bool:
+        return self._further.hides(resource, name) and self._token.hides(resource, name)
+
+    def hides_any(self, resource: Resource, prefix: str = "") -> bool:
+        return self._further.hides_any(resource, prefix) and self._token.hides_any(resource, prefix)
 
     def visible_set(self, *resources: Resource) -> str:
         return f"{self._token.visible_set(*resources)}+{self._further.visible_set(*resources)}"

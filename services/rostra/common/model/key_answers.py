@@ -42,3 +42,5 @@ class ListedKeys(Struct, frozen=True):
     index: int
     contact: Contact
     parts: AsyncGenerator[Sequence[KeyValue], None]
+    may_hide: bool = False
+    """Whether the token may not read all keys with the prefix. Only the catalog's own lists set it."""

@@ -60,6 +60,8 @@ class Result(Struct, Generic[T], frozen=True):
     known_leader: bool
     last_contact_ms: int
     consistency: Consistency
+    may_hide: bool = False
+    """Whether a list may lack entries that the token may not read."""
 
 
 DEFAULT: Final = ReadOptions()
@@ -176,7 +178,7 @@ def blocking_s(options: ReadOptions) -> float:
 
 def result_from(value: T, meta: common_pb2.ReadMeta) -> Result[T]:
     """An answer with the freshness that the server said."""
-    return Result(value, meta.index, meta.known_leader, meta.last_contact_ms, consistency_from_proto(meta.consistency))
+    return Result(value, meta.index, meta.known_leader, meta.last_contact_ms, consistency_from_proto(meta.consistency), meta.may_hide)
 
 
 def configuration_from_proto(message: consensus_pb2.GetConfigurationResponse) -> Configuration:

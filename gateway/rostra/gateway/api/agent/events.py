@@ -11,6 +11,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from rostra.common.access.caller import Caller
+from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Resource
 from rostra.common.model.events import Event, encode_event
 from rostra.common.patterns import Pattern, PatternError, compile_pattern
@@ -19,7 +20,7 @@ from rostra.errors import BadRequest, Unavailable
 from rostra.gateway.api.base.rights import READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, PAYLOAD_TYPE, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import Answer, HttpError
+from rostra.gateway.http.answer import Answer, HttpError, filtered_if
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request
 from rostra.gateway.reads.anonymous import NEEDS_TOKEN, is_anonymous
@@ -85,6 +86,7 @@ class EventEndpoints(Subject):
                             pass
                         events = [*events, *later][-LISTED:]
         headers = [(b"X-Consul-Index", b"%d" % index_of(events)), *([NEEDS_TOKEN] if _needs_token(request.rights.caller, name) else [])]
+        headers += filtered_if(may_hide(request.rights.caller, Resource.EVENT, name))
         return self._json(request, [_record(event) for event in events], headers)
 
 

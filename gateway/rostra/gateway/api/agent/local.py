@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from rostra.common.access.hiding import may_hide, may_hide_instances
 from rostra.common.access.levels import Resource
 from rostra.common.filters import CHECK, SERVICE, compile_filter
 from rostra.common.model.catalog import Check, HealthStatus, Service
@@ -30,7 +31,7 @@ from rostra.gateway.api.discovery.records import (
     agent_service_record,
 )
 from rostra.gateway.api.discovery.registrations import agent_service, check_status, local_check
-from rostra.gateway.http.answer import DONE, VARY, Answer, HttpError
+from rostra.gateway.http.answer import DONE, VARY, Answer, HttpError, filtered_if
 from rostra.gateway.http.bodies import decode_body
 from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.request import Request, optional_flag, prefers_text, required_flag
@@ -105,27 +106,31 @@ class LocalEndpoints(Subject):
         wanted = compile_filter(text, SERVICE) if text else None
         services = await self._backends.agent.list_services()
         shown = (agent_service_record(service, self._settings.datacenter) for service in services if wanted is None or wanted(service))
-        return await self._by_id(request, ((record.id, record) for record in shown))
+        hides = may_hide(request.rights.caller, Resource.SERVICE)
+        return await self._by_id(request, ((record.id, record) for record in shown), hides=hides)
 
     async def checks(self, request: Request) -> Answer:
         text = request.parameters.get("filter")
         wanted = compile_filter(text, CHECK) if text else None
         checks = await self._backends.agent.list_checks()
         shown = (agent_check_record(check) for check in checks if wanted is None or wanted(check))
-        return await self._by_id(request, ((record.check_id, record) for record in shown))
+        hides = may_hide_instances(request.rights.caller, node=self._settings.node_name)
+        return await self._by_id(request, ((record.check_id, record) for record in shown), hides=hides)
 
     async def refused(self, request: Request) -> Answer:
-        entries = await self._backends.agent.list_refused(request.parameters.get("service"))
-        return self._json(request, [RefusedRecord(**msgspec.structs.asdict(entry)) for entry in entries])
+        service = request.parameters.get("service")
+        entries = await self._backends.agent.list_refused(service)
+        hides = may_hide_instances(request.rights.caller, node=self._settings.node_name, service=service)
+        return self._json(request, [RefusedRecord(**msgspec.structs.asdict(entry)) for entry in entries], filtered_if(hides))
 
-    async def _by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]]) -> Answer:
+    async def _by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]], *, hides: bool) -> Answer:
         """A JSON object of records by ID, which come in that order. It is made in slices, because an agent may have thousands."""
         time_slice, parts = await begin_request(), []
         while part := dict(islice(records, CHECK_EVERY)):
             parts.append(encode_json(part)[1:-1])
             if time_slice.is_over():
                 await time_slice.next()
-        return self._encoded(request, b"{" + b",".join(parts) + b"}")
+        return self._encoded(request, b"{" + b",".join(parts) + b"}", filtered_if(hides))
 
     async def service(self, request: Request) -> Answer:
         """Blocks until the hash of the service differs from the given one

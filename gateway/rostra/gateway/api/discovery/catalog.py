@@ -21,6 +21,7 @@ from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.compression import accepts_gzip
 from rostra.gateway.http.render import is_pretty, required
 from rostra.gateway.http.request import ReadOptions, Request, node_meta, optional_flag, read_options, with_max_stale
+from rostra.gateway.reads.hidden import limited_topics
 from rostra.gateway.reads.large_lists import is_for_size
 from rostra.gateway.reads.lookup import Lookup
 from rostra.gateway.reads.read import Read
@@ -158,6 +159,7 @@ class CatalogReads:
             near=near,
             gzip=gzip,
             rights=request.rights,
+            limited=limited_topics(request.rights.caller, lookup.topics, request.tail) if lookup.present else (),
         )
 
 

@@ -7,10 +7,10 @@ from functools import partial
 from typing import Any, Final, TypeVar
 from urllib.parse import unquote_to_bytes
 
+from rostra.common.access.hiding import may_hide_keys
 from rostra.common.access.levels import Resource
 from rostra.common.model.authors import AuthorKind
 from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP, MAX_VERSIONS
-from rostra.common.model.keys import rule_prefix
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time, parse_time
 from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
@@ -79,7 +79,7 @@ class HistoryEndpoints(Subject):
         page = await _answer(self._backends.keys.of(self._other(request)).versions(asked, self._options(request).consistency))
         versions = [_version(each, asked.without_values) for each in page.versions]
         body = {**_prefix(page.prefix, page), "Enabled": page.HasField("prefix"), "Next": page.next, "Versions": versions}
-        hides = asked.with_prefix and not request.rights.caller.allows_all(Resource.KEY, READ, rule_prefix(asked.key))
+        hides = asked.with_prefix and may_hide_keys(request.rights.caller, asked.key)
         return self._json(request, body, [(b"X-Consul-Index", b"%d" % page.meta.index), *([FILTERED] if hides else [])])
 
     async def prefixes(self, request: Request) -> Answer:

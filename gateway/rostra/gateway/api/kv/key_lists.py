@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from typing import Final
 
+from rostra.common.access.hiding import may_hide_keys
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyValue
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.gateway.api.kv.key_requests import key_of, separator_of
-from rostra.gateway.http.answer import JSON, VARY, Answer, HttpError, StreamedAnswer
+from rostra.gateway.http.answer import JSON, VARY, Answer, HttpError, StreamedAnswer, filtered_if
 from rostra.gateway.http.encoding import indent_json, join_list
 from rostra.gateway.http.request import Parameters, Request, parse_index
 from rostra.gateway.reads.anonymous import NEEDS_TOKEN, needs_token_below
@@ -41,7 +42,7 @@ async def list_keys(keys: KeyValueClient, request: Request, consistency: Consist
         after=parameters.get("start-after").encode(),
         limit=_limit(parameters),
     )
-    headers = contact_headers(max(1, found.index), found.contact)
+    headers = (*filtered_if(may_hide_keys(request.rights.caller, prefix)), *contact_headers(max(1, found.index), found.contact))
     if needs_token_below(request.rights.caller, prefix):
         headers = (NEEDS_TOKEN, *headers)
     pieces = _pieces(found.parts, time_slice, names_only=names_only)

@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from rostra.common.access.hiding import may_hide_results
 from rostra.common.access.levels import Resource
 from rostra.common.model.catalog import Check, Node, Service
 from rostra.common.model.consistency import Contact
@@ -21,7 +22,7 @@ from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.records import check_record, node_record, service_record
 from rostra.gateway.api.kv.key_lists import PIECE_BYTES, PIECE_ITEMS
 from rostra.gateway.api.kv.transaction_requests import OperationBody, parse_transaction
-from rostra.gateway.http.answer import Answer, HttpError, StreamedAnswer
+from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer, filtered_if
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.encoding import encode_json, indent_json, join_list
 from rostra.gateway.http.render import is_pretty
@@ -49,29 +50,32 @@ class TransactionEndpoint(Subject):
         transaction, errors, only_reads = parse_transaction(request.body)
         if (errors := errors or find_errors(transaction)) or not transaction.operations:
             return self._answer(request, [], errors, datacenter, only_reads=only_reads)
+        hidden = filtered_if(may_hide_results(request.rights.caller, transaction))
         if only_reads:
-            return await self._read(request, self._backends.keys.of(datacenter).read(transaction, options.consistency), datacenter)
+            return await self._read(request, self._backends.keys.of(datacenter).read(transaction, options.consistency), datacenter, hidden)
         try:
             _, result = await self._backends.keys.of(datacenter).transact(transaction, options.consistency)
         except BadRequest as error:
             if error.field != "value":
                 raise
             raise HttpError(413, str(error)) from None
-        return self._answer(request, self._records(result, datacenter), result.errors, datacenter, only_reads=False)
+        return self._answer(request, self._records(result, datacenter), result.errors, datacenter, hidden, only_reads=False)
 
-    async def _read(self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str) -> Answer | StreamedAnswer:
+    async def _read(
+        self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str, hidden: Sequence[Header]
+    ) -> Answer | StreamedAnswer:
         """A short answer has its length. A long one is sent while its parts arrive."""
         time_slice = await begin_request()
         results: list[bytes] = []
         errors: list[OperationError] = []
         async for part in parts:
             if len(results) >= PIECE_ITEMS or sum(map(len, results)) >= PIECE_BYTES:
-                frame = self._answer(request, [_PLACE], (), datacenter, only_reads=True)
+                frame = self._answer(request, [_PLACE], (), datacenter, hidden, only_reads=True)
                 pieces = self._pieces(results + self._records(part, datacenter), parts, time_slice, datacenter)
                 return StreamedAnswer(frame.headers, _in_frame(frame.body, pieces, pretty=is_pretty(request, self._settings)), has_end=True)
             results += self._records(part, datacenter)
             errors += part.errors
-        return self._answer(request, results, errors, datacenter, only_reads=True)
+        return self._answer(request, results, errors, datacenter, hidden, only_reads=True)
 
     async def _pieces(
         self, first: list[bytes], parts: AsyncGenerator[TransactionResult, None], time_slice: TimeSlice, datacenter: str
@@ -88,17 +92,24 @@ class TransactionEndpoint(Subject):
         return [_record(record, datacenter or self._settings.datacenter) for record in result.results]
 
     def _answer(
-        self, request: Request, results: Sequence[bytes], errors: Sequence[OperationError], datacenter: str, *, only_reads: bool
+        self,
+        request: Request,
+        results: Sequence[bytes],
+        errors: Sequence[OperationError],
+        datacenter: str,
+        hidden: Sequence[Header] = (),
+        *,
+        only_reads: bool,
     ) -> Answer:
         body = b'{"Results":%b,"Errors":%b' % ((b"null", _errors(errors)) if errors else (join_list(results), b"null"))
         if not only_reads:
-            return self._encoded(request, body + b"}", status=409 if errors else 200)
+            return self._encoded(request, body + b"}", hidden, status=409 if errors else 200)
         contact = self._backends.reader.contact if not datacenter else Contact(known_leader=True)
         body += b',"Index":0,"LastContact":%d,"KnownLeader":%b,"ConsistencyLevel":""}' % (
             contact.last_contact_ms * 10**6,
             b"true" if contact.known_leader else b"false",
         )
-        return self._encoded(request, body, contact_headers(0, contact)[1:], status=409 if errors else 200)
+        return self._encoded(request, body, (*hidden, *contact_headers(0, contact)[1:]), status=409 if errors else 200)
 
 
 async def _in_frame(frame: bytes, pieces: AsyncGenerator[list[bytes], None], *, pretty: bool) -> AsyncIterator[bytes]:

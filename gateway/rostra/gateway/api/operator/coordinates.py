@@ -28,7 +28,7 @@ from rostra.gateway.api.base.rights import NO_RIGHTS, READ, SEE_NODES, WRITE_NOD
 from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import MAX_SCOPES, Changes, NodeCoordinates
-from rostra.gateway.http.answer import DONE, FILTERED, Answer, Header, HttpError
+from rostra.gateway.http.answer import DONE, Answer, Header, HttpError, filtered_if
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request, check_partition, check_read_parameters
 from rostra.gateway.reads.reads import JITTER_FRACTION, contact_headers
@@ -120,7 +120,9 @@ class CoordinateEndpoints(Subject):
     async def nodes(self, request: Request) -> Answer:
         index, found = await self._found(request, None)
         visible = await self._visible(request, found)
-        return self._answer(request, index, visible) if len(visible) == len(found) else self._answer(request, index, visible, FILTERED)
+        # The servers of another datacenter have left out the hidden nodes already.
+        hides = request.rights.caller.hides_any(Resource.NODE) if self._other(request) else len(visible) < len(found)
+        return self._answer(request, index, visible, *filtered_if(hides))
 
     async def node(self, request: Request) -> Answer:
         """404 for a node without a coordinate."""

@@ -21,7 +21,7 @@ from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVE
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.queries.records import explained_json, found_json, query_record
 from rostra.gateway.api.queries.requests import QueryBody, asker_of, limit_of, query_from_body
-from rostra.gateway.http.answer import DONE, Answer, Header, HttpError
+from rostra.gateway.http.answer import DONE, Answer, Header, HttpError, filtered_if
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
 from rostra.gateway.reads.reads import LEVEL, contact_headers
@@ -110,7 +110,9 @@ class QueryEndpoints(Subject):
         self, request: Request, body: bytes, result: Result[Any], options: ReadOptions, index: int, cache: tuple[Header, ...] = ()
     ) -> Answer:
         contact = Contact(known_leader=result.known_leader, last_contact_ms=result.last_contact_ms)
-        return self._encoded(request, body, (*cache, LEVEL[options.consistency], *contact_headers(index, contact)))
+        return self._encoded(
+            request, body, (*filtered_if(result.may_hide), *cache, LEVEL[options.consistency], *contact_headers(index, contact))
+        )
 
     async def _write(self, request: Request, call: Callable[[QueryClient], Awaitable[T]]) -> T:
         """The result of a write. If the catalog refuses it, the status is 500, as in Consul."""

@@ -1,0 +1,41 @@
+"""Whether an answer about keys or sessions may lack entries. Their views do not tell that, so the rules of the token decide."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rostra.common.access.caller import Caller
+from rostra.common.access.hiding import may_hide, may_hide_keys
+from rostra.common.access.levels import Resource
+from rostra.common.model.keys import key_bytes
+from rostra.common.model.topics import Topic, TopicKind, prefix_and_separator
+from rostra.views.view import View
+
+
+def limited_topics(caller: Caller, topics: Sequence[Topic], node: str) -> tuple[bool, ...]:
+    """Returns for each topic whether the caller may not read all that it could have. Empty if that is true of none. ``node`` is
+    the name in the request, which a topic has only in lower case."""
+    limited = tuple([_is_limited(caller, topic, node) for topic in topics])
+    return limited if any(limited) else ()
+
+
+def may_lack_entries(limited: Sequence[bool], views: Sequence[View]) -> bool:
+    """The answer shows the first view that has entries, or else the last one. A session that was found is a whole answer."""
+    if not limited:
+        return False
+    for is_limited, view in zip(limited, views, strict=True):
+        if len(view):
+            return is_limited and view.topic.kind is not TopicKind.SESSION
+    return limited[-1]
+
+
+def _is_limited(caller: Caller, topic: Topic, node: str) -> bool:
+    match topic.kind:
+        case TopicKind.KEYS | TopicKind.KEY_NAMES:
+            return may_hide_keys(caller, key_bytes(prefix_and_separator(topic)[0]))
+        case TopicKind.SESSIONS | TopicKind.SESSION:
+            return may_hide(caller, Resource.SESSION)
+        case TopicKind.NODE_SESSIONS:
+            return may_hide(caller, Resource.SESSION, node)
+        case _:
+            return False

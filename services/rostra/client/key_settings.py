@@ -1,0 +1,73 @@
+"""The copies behind ``keys.settings``. A key that the token may no longer read keeps its last value."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TypeAlias
+
+from rostra.client.connection import Answer
+from rostra.client.errors import Forbidden
+from rostra.client.following import Copies, Copy
+from rostra.client.http import Http, path_of_key
+from rostra.client.values import Entry
+from rostra.client.watching import Watcher
+
+log = logging.getLogger("rostra.client")
+
+
+@dataclass(frozen=True, slots=True)
+class SettingValues:
+    """The values below a prefix, by the rest of their keys."""
+
+    by_name: Mapping[str, str]
+    is_filtered: bool
+    """Whether the token may not read every key below the prefix."""
+    kept: frozenset[str] = frozenset()
+    """The names whose values are from the time when the token could read them."""
+
+    def __bool__(self) -> bool:
+        return bool(self.by_name)
+
+
+SettingsCopies: TypeAlias = Copies[str, SettingValues]
+
+
+def settings_copies(http: Http) -> SettingsCopies:
+    """What ``Keys.settings`` reads. The caller closes it."""
+
+    def begin(prefix: str) -> Copy[SettingValues]:
+        watcher = Watcher(http, path_of_key(prefix), {"recurse": ""}, warns=False)
+        return Copy(f"settings below {prefix}", watcher, partial(_parse, prefix), partial(_keep_hidden, http, prefix))
+
+    return Copies(begin)
+
+
+def _parse(prefix: str, answer: Answer) -> SettingValues:
+    entries = (entry for entry in answer.each(Entry.from_json) if entry.value or not entry.key.endswith("/"))  # no folders
+    by_name = {entry.key.removeprefix(prefix): entry.value.decode(errors="surrogateescape") for entry in entries}
+    return SettingValues(by_name, answer.is_filtered)
+
+
+async def _keep_hidden(http: Http, prefix: str, last: SettingValues | None, new: SettingValues) -> SettingValues:
+    """Adds the last values of the keys that are hidden now. Warns when a right is first missed, and when a further key is hidden."""
+    if not new.is_filtered:
+        return new
+    last = last or SettingValues({}, is_filtered=False)
+    kept = {name: value for name, value in last.by_name.items() if name not in new.by_name and not await _is_deleted(http, prefix + name)}
+    if lost := kept.keys() - last.kept:
+        log.warning("settings below %s: the token may no longer read %d of them; they keep their last values", prefix, len(lost))
+    elif not last.is_filtered:
+        state = "some may be hidden" if new else "none was found, and all may be hidden"
+        log.warning('settings below %s: %s: the token needs key_prefix "%s" { policy = "read" }', prefix, state, prefix)
+    return replace(new, by_name={**new.by_name, **kept}, kept=frozenset(kept))
+
+
+async def _is_deleted(http: Http, key: str) -> bool:
+    """A list lacks deleted and hidden keys alike. The read of a single key tells them apart."""
+    try:
+        return (await http.ask("GET", path_of_key(key), accepted=(200, 404))).status == 404
+    except Forbidden:
+        return False
