@@ -102,9 +102,11 @@ class Api:
     def settings(self) -> Settings:
         return self._settings
 
-    def get(self, path: str, doing: str, kind: type[list[Any]] | type[dict[str, Any]], query: Query | None = None) -> Any:
+    def get(
+        self, path: str, doing: str, kind: type[list[Any]] | type[dict[str, Any]], query: Query | None = None, *, hints: bool = True
+    ) -> Any:
         """What the agent answers, decoded from JSON: a list or an object, empty where the agent says ``null``."""
-        body = self._answer("GET", path, doing, query)
+        body = self.ask("GET", path, doing, query, hints=hints).body
         try:
             answer = json.loads(body)
         except ValueError:
@@ -170,13 +172,14 @@ class Api:
         *,
         accepted: Container[int] = (OK,),
         timeout_s: float = TIMEOUT_S,
+        hints: bool = True,
     ) -> Answer:
         """Any request with its whole answer. Raises ``Refused`` for a status that is not among the ``accepted``. Warnings of the agent go
-        to standard error, and a line about the first answer that is empty because the token may not read everything."""
+        to standard error, and with ``hints`` a line about the first answer that is empty because the token may not read everything."""
         with self._explained(doing), self._connect(timeout_s) as connection:
             response = self._ask(connection, method, path, doing, query, body, accepted)
             answer = Answer(response.status, response.headers, response.read())
-        if answer.body.strip() in EMPTY:
+        if hints and answer.body.strip() in EMPTY:
             self._hint_if_filtered(answer.headers)
         if warning := answer.headers.get("x-rostra-warning"):
             complain(f"Warning: {warning}")

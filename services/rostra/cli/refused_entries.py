@@ -14,7 +14,7 @@ MOST_SHOWN: Final = 10
 def refused_entries(api: Api, service: str) -> Sequence[Mapping[str, str]]:
     """The refused entries that concern the service. An agent before version 0.5 tells none."""
     try:
-        return list(api.get("/v1/agent/refused", "asking for refused entries", list, {"service": service}))
+        return list(api.get("/v1/agent/refused", "asking for refused entries", list, {"service": service}, hints=False))
     except Refused as error:
         if error.code != NOT_FOUND:
             complain(f"It is unknown whether the agent has instances that it could not register: it answered {error.code}.")

@@ -15,7 +15,7 @@ docs/guides/use/python.md has more.
 ``health``      instances of services; ``choosing`` chooses one
 ``httpx``       transports that call a service by its name, and need httpx; ``calling`` decides what they repeat
 ``httpx2``      the same for httpx2
-``keys``        keys and values; ``history`` reads and restores old ones, with ``transactions``
+``keys``        keys and values; ``history`` reads and restores old ones, with ``transactions``; ``key_settings`` follows settings
 ``locks``       locks and elections, with ``sessions``
 ``stream``      registers a program without an agent, over gRPC; ``stream_calls`` has its calls, and needs grpcio;
                 ``program`` has its values

@@ -35,7 +35,10 @@ from .guarded import ROOT, ask
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
-SETTINGS: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" agent = "{ROOT}" }} }}'
+SETTINGS: Final = f"""-hcl=acl {{
+  enabled = true default_policy = "deny"
+  tokens {{ initial_management = "{ROOT}" agent = "{ROOT}" dns = "{ROOT}" }}
+}}"""
 HEADER: Final = "X-Consul-Results-Filtered-By-ACLs"
 READ: Final = 'key_prefix "%s" { policy = "read" }'
 DENY: Final = 'key_prefix "%s" { policy = "deny" }'
