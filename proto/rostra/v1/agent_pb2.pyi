@@ -402,10 +402,13 @@ class ListLocalServicesResponse(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     """With "paged": whether there are more after the last of these."""
     next: _builtins.str
     """With "paged": "after" for the next page. Empty: this is the last one. Agents before version 0.5 set only "more"."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all services, as in ReadMeta."""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.Service]:
         """In order of ID."""
@@ -416,10 +419,11 @@ class ListLocalServicesResponse(_message.Message):
         services: _abc.Iterable[_catalog_pb2.Service] | None = ...,
         more: _builtins.bool = ...,
         next: _builtins.str = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["more", b"more", "next", b"next", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["may_hide", b"may_hide", "more", b"more", "next", b"next", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -627,10 +631,13 @@ class ListLocalChecksResponse(_message.Message):
     CHECKS_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     """With "paged": whether there are more after the last of these."""
     next: _builtins.str
     """With "paged": "after" for the next page. Empty: this is the last one. Agents before version 0.5 set only "more"."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all checks, as in ReadMeta."""
     @_builtins.property
     def checks(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.Check]:
         """In order of ID."""
@@ -641,10 +648,11 @@ class ListLocalChecksResponse(_message.Message):
         checks: _abc.Iterable[_catalog_pb2.Check] | None = ...,
         more: _builtins.bool = ...,
         next: _builtins.str = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "more", b"more", "next", b"next"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "may_hide", b"may_hide", "more", b"more", "next", b"next"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -688,8 +696,11 @@ class ListRefusedEntriesResponse(_message.Message):
 
     ENTRIES_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     next: _builtins.str
     """With "paged": "after" for the next page. Empty: this is the last one."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all entries, as in ReadMeta."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___RefusedEntry]:
         """In a stable order."""
@@ -699,10 +710,11 @@ class ListRefusedEntriesResponse(_message.Message):
         *,
         entries: _abc.Iterable[Global___RefusedEntry] | None = ...,
         next: _builtins.str = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "next", b"next"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "may_hide", b"may_hide", "next", b"next"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1660,8 +1660,11 @@ class ListNodeCoordinatesResponse(_message.Message):
 
     COORDINATES_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     next: _builtins.str
     """With "paged": where the next page begins. Empty: this is the last one."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all nodes, as in ReadMeta."""
     @_builtins.property
     def coordinates(self) -> _containers.RepeatedCompositeFieldContainer[_gossip_pb2.MemberCoordinate]:
         """In order of node name, without nodes that have no coordinate."""
@@ -1671,10 +1674,11 @@ class ListNodeCoordinatesResponse(_message.Message):
         *,
         coordinates: _abc.Iterable[_gossip_pb2.MemberCoordinate] | None = ...,
         next: _builtins.str = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinates", b"coordinates", "next", b"next"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinates", b"coordinates", "may_hide", b"may_hide", "next", b"next"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

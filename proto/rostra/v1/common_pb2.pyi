@@ -287,6 +287,7 @@ class ReadMeta(_message.Message):
     KNOWN_LEADER_FIELD_NUMBER: _builtins.int
     LAST_CONTACT_MS_FIELD_NUMBER: _builtins.int
     CONSISTENCY_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """Log index at which the result last changed. Use it as the next wait_index."""
     known_leader: _builtins.bool
@@ -295,6 +296,10 @@ class ReadMeta(_message.Message):
     """Milliseconds since the answering server heard from the leader; 0 on the leader itself."""
     consistency: Global___Consistency.ValueType
     """The consistency that the answer has."""
+    may_hide: _builtins.bool
+    """Whether the list may lack entries, because the token may not read every name that it could have. Only the token's rules decide, so
+    this does not tell whether there are such entries.
+    """
     def __init__(
         self,
         *,
@@ -302,10 +307,11 @@ class ReadMeta(_message.Message):
         known_leader: _builtins.bool = ...,
         last_contact_ms: _builtins.int = ...,
         consistency: Global___Consistency.ValueType = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["consistency", b"consistency", "index", b"index", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["consistency", b"consistency", "index", b"index", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms", "may_hide", b"may_hide"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

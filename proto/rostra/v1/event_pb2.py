@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15rostra/v1/event.proto\x12\trostra.v1\"\x93\x01\n\x05\x45vent\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07payload\x18\x03 \x01(\x0c\x12\x13\n\x0bnode_filter\x18\x04 \x01(\t\x12\x16\n\x0eservice_filter\x18\x05 \x01(\t\x12\x12\n\ntag_filter\x18\x06 \x01(\t\x12\x0f\n\x07version\x18\x07 \x01(\r\x12\r\n\x05ltime\x18\x08 \x01(\x04\"4\n\x12WatchEventsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x61\x66ter_id\x18\x02 \x01(\t\"V\n\x13WatchEventsResponse\x12 \n\x06\x65vents\x18\x01 \x03(\x0b\x32\x10.rostra.v1.Event\x12\x0c\n\x04lost\x18\x02 \x01(\x04\x12\x0f\n\x07resumed\x18\x03 \x01(\x08\x32^\n\x0c\x45ventService\x12N\n\x0bWatchEvents\x12\x1d.rostra.v1.WatchEventsRequest\x1a\x1e.rostra.v1.WatchEventsResponse0\x01\x42-\n\trostra.v1B\nEventProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15rostra/v1/event.proto\x12\trostra.v1\"\x93\x01\n\x05\x45vent\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07payload\x18\x03 \x01(\x0c\x12\x13\n\x0bnode_filter\x18\x04 \x01(\t\x12\x16\n\x0eservice_filter\x18\x05 \x01(\t\x12\x12\n\ntag_filter\x18\x06 \x01(\t\x12\x0f\n\x07version\x18\x07 \x01(\r\x12\r\n\x05ltime\x18\x08 \x01(\x04\"4\n\x12WatchEventsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x61\x66ter_id\x18\x02 \x01(\t\"h\n\x13WatchEventsResponse\x12 \n\x06\x65vents\x18\x01 \x03(\x0b\x32\x10.rostra.v1.Event\x12\x0c\n\x04lost\x18\x02 \x01(\x04\x12\x0f\n\x07resumed\x18\x03 \x01(\x08\x12\x10\n\x08may_hide\x18\x04 \x01(\x08\x32^\n\x0c\x45ventService\x12N\n\x0bWatchEvents\x12\x1d.rostra.v1.WatchEventsRequest\x1a\x1e.rostra.v1.WatchEventsResponse0\x01\x42-\n\trostra.v1B\nEventProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -27,7 +27,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_WATCHEVENTSREQUEST']._serialized_start=186
   _globals['_WATCHEVENTSREQUEST']._serialized_end=238
   _globals['_WATCHEVENTSRESPONSE']._serialized_start=240
-  _globals['_WATCHEVENTSRESPONSE']._serialized_end=326
-  _globals['_EVENTSERVICE']._serialized_start=328
-  _globals['_EVENTSERVICE']._serialized_end=422
+  _globals['_WATCHEVENTSRESPONSE']._serialized_end=344
+  _globals['_EVENTSERVICE']._serialized_start=346
+  _globals['_EVENTSERVICE']._serialized_end=440
 # @@protoc_insertion_point(module_scope)

@@ -107,10 +107,13 @@ class WatchEventsResponse(_message.Message):
     EVENTS_FIELD_NUMBER: _builtins.int
     LOST_FIELD_NUMBER: _builtins.int
     RESUMED_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     lost: _builtins.int
     """Number of events of any name that were forgotten before these, because the client was too slow."""
     resumed: _builtins.bool
     """Only in the first message: whether the events follow after_id without a gap."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all events that it asks for, as in ReadMeta."""
     @_builtins.property
     def events(self) -> _containers.RepeatedCompositeFieldContainer[Global___Event]:
         """In order of arrival."""
@@ -121,10 +124,11 @@ class WatchEventsResponse(_message.Message):
         events: _abc.Iterable[Global___Event] | None = ...,
         lost: _builtins.int = ...,
         resumed: _builtins.bool = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["events", b"events", "lost", b"lost", "resumed", b"resumed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["events", b"events", "lost", b"lost", "may_hide", b"may_hide", "resumed", b"resumed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

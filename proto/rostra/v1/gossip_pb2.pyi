@@ -396,12 +396,15 @@ class ListMembersResponse(_message.Message):
     SETTLED_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     settled: _builtins.bool
     """Whether the list is complete (see PoolStatus)."""
     more: _builtins.bool
     """With "paged": whether there are more after the last of these."""
     next: _builtins.str
     """With "paged": "after" for the next page. Empty: this is the last one. Agents before version 0.5 set only "more"."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all nodes, as in ReadMeta."""
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]:
         """In order of name."""
@@ -413,10 +416,11 @@ class ListMembersResponse(_message.Message):
         settled: _builtins.bool = ...,
         more: _builtins.bool = ...,
         next: _builtins.str = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "more", b"more", "next", b"next", "settled", b"settled"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["may_hide", b"may_hide", "members", b"members", "more", b"more", "next", b"next", "settled", b"settled"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1391,10 +1395,13 @@ class ListCoordinatesResponse(_message.Message):
     COORDINATES_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     """With "paged": whether there are more after the last of these."""
     next: _builtins.str
     """With "paged": "after" for the next page. Empty: this is the last one. Agents before version 0.5 set only "more"."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all nodes, as in ReadMeta."""
     @_builtins.property
     def coordinates(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberCoordinate]:
         """In order of member name, without members that have no coordinate."""
@@ -1405,10 +1412,11 @@ class ListCoordinatesResponse(_message.Message):
         coordinates: _abc.Iterable[Global___MemberCoordinate] | None = ...,
         more: _builtins.bool = ...,
         next: _builtins.str = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinates", b"coordinates", "more", b"more", "next", b"next"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinates", b"coordinates", "may_hide", b"may_hide", "more", b"more", "next", b"next"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

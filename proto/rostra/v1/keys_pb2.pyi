@@ -945,8 +945,11 @@ class TransactResponse(_message.Message):
 
     RESULT_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """Log index at which it took effect, or that a reading one shows."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all records that the operations ask for, as in ReadMeta."""
     @_builtins.property
     def result(self) -> Global___TransactionResult:
         """Results or errors."""
@@ -956,10 +959,11 @@ class TransactResponse(_message.Message):
         *,
         result: Global___TransactionResult | None = ...,
         index: _builtins.int = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "result", b"result"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "may_hide", b"may_hide", "result", b"result"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1007,8 +1011,11 @@ class StreamTransactionResponse(_message.Message):
 
     RESULT_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """Log index that the results show."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all records that the operations ask for, as in ReadMeta."""
     @_builtins.property
     def result(self) -> Global___TransactionResult:
         """The next results. If the transaction failed, the only part has its errors."""
@@ -1018,10 +1025,11 @@ class StreamTransactionResponse(_message.Message):
         *,
         result: Global___TransactionResult | None = ...,
         index: _builtins.int = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "result", b"result"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "may_hide", b"may_hide", "result", b"result"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1464,10 +1472,13 @@ class WatchKeysResponse(_message.Message):
     PRESENT_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     POSITION_FIELD_NUMBER: _builtins.int
+    MAY_HIDE_FIELD_NUMBER: _builtins.int
     present: _builtins.bool
     """Whether these are the present keys, after which the changes follow. A client drops the keys that it knows when such a series begins."""
     more: _builtins.bool
     """Whether more messages belong to the same log index."""
+    may_hide: _builtins.bool
+    """Whether the token may not read all keys with the prefix, as in ReadMeta."""
     @_builtins.property
     def changed(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyValue]:
         """New and changed keys."""
@@ -1488,10 +1499,11 @@ class WatchKeysResponse(_message.Message):
         present: _builtins.bool = ...,
         more: _builtins.bool = ...,
         position: Global___WatchPosition | None = ...,
+        may_hide: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["position", b"position"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "more", b"more", "position", b"position", "present", b"present", "removed", b"removed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "may_hide", b"may_hide", "more", b"more", "position", b"position", "present", b"present", "removed", b"removed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
