@@ -140,7 +140,7 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(node: Node, chan
 
 def shows(answer: Message) -> set[str]:
     """The fields of the answer that say something about this node or others."""
-    return {field.name for field, _ in answer.ListFields()} - {"more", "settled"}
+    return {field.name for field, _ in answer.ListFields()} - {"more", "settled", "may_hide"}
 
 
 def test_all_public_services_of_the_agent_are_here() -> None:

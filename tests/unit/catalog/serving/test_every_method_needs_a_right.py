@@ -157,7 +157,20 @@ REQUESTS: dict[str, dict[str, Any]] = {
 """The requests that show or change something if the caller may."""
 ELSEWHERE = {"AuthorizeOperation", "MirrorKeyChange", "RemoveServer", "RenewSessions"}
 """What they do is seen neither in the answer nor in the log."""
-NOT_RECORDS = {"hides", "hides_authors", "hides_keys", "meta", "index", "present", "more", "position", "now_ms", "reaches_ms", "time_ms"}
+NOT_RECORDS = {
+    "hides",
+    "hides_authors",
+    "hides_keys",
+    "meta",
+    "may_hide",
+    "index",
+    "present",
+    "more",
+    "position",
+    "now_ms",
+    "reaches_ms",
+    "time_ms",
+}
 
 
 @pytest.fixture
