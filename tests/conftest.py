@@ -12,6 +12,7 @@ and ``REQUIRE_GUARDS=1`` for ``guard``.
 from __future__ import annotations
 
 import gc
+import json
 import os
 import re
 import shutil
@@ -38,6 +39,11 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 # The README's command installs without compiling. Without the cache, each process of the tests would compile its modules again.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
+
+# gRPC, httpx and urllib would ask the user's proxy even for 127.0.0.1. A test of proxies sets its own variables.
+# Downloads get the user's back (support/proxies.py), also in the processes of pytest-xdist, which inherit this environment.
+if proxies := {name: os.environ.pop(name) for name in list(os.environ) if name.lower().endswith("_proxy")}:
+    os.environ["PROXIES_FOR_DOWNLOADS"] = json.dumps(proxies)
 
 TESTS = Path(__file__).parent
 REQUIRE = {"interop": "REQUIRE_REAL_PEERS", "browser": "REQUIRE_BROWSER", "guard": "REQUIRE_GUARDS"}

@@ -15,6 +15,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.support.pressure import stretched
+from tests.support.proxies import with_proxies
 
 from .conftest import HOST
 
@@ -28,7 +29,8 @@ pytestmark = pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
 
 
 def build(root: Path, out: Path, *flags: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([sys.executable, root / "docs/site/build.py", out, *flags], capture_output=True, text=True, check=False)
+    command = [sys.executable, root / "docs/site/build.py", out, *flags]
+    return subprocess.run(command, env=with_proxies(), capture_output=True, text=True, check=False)
 
 
 @pytest.fixture(scope="module")

@@ -21,6 +21,7 @@ from packaging.version import Version
 from rostra.common.rpc.caller import TOKEN_KEY
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc
 from tests.support.pressure import stretched
+from tests.support.proxies import with_proxies
 from tests.support.waiting import eventually
 from tests.support.wake_ups import unread_wake_ups
 
@@ -44,7 +45,7 @@ for module in pkgutil.walk_packages(rostra.__path__, "rostra."):
 
 
 def run(*command: str | Path, text: str = "") -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command, input=text, capture_output=True, text=True, timeout=stretched(280), check=False)
+    return subprocess.run(command, input=text, env=with_proxies(), capture_output=True, text=True, timeout=stretched(280), check=False)
 
 
 def must(*command: str | Path, text: str = "") -> str:

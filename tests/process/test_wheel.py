@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.pressure import stretched
+from tests.support.proxies import with_proxies
 
 from .harness.deployment import dev_agent
 from .harness.program import Program
@@ -96,7 +97,7 @@ class Installed:
 
 
 def must(command: list[str], folder: Path) -> str:
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=stretched(280), check=False)
+    done = subprocess.run(command, cwd=folder, env=with_proxies(), capture_output=True, text=True, timeout=stretched(280), check=False)
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
     return done.stdout
 

@@ -21,6 +21,7 @@ from typing import Final
 import pytest
 
 from rostra.version import VERSION
+from tests.support.proxies import with_proxies
 
 from ..stack.isolation import NAMESPACES, ROOT, require_namespaces
 from .podman import ENCLOSE, HERE
@@ -106,7 +107,9 @@ def _with_buildah(script: str, *arguments: str | Path) -> None:
 
 
 def _run(*words: str | Path) -> None:
-    done = subprocess.run(words, cwd=ROOT, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False)
+    done = subprocess.run(
+        words, cwd=ROOT, env=with_proxies(), stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False
+    )
     assert done.returncode == 0, f"{words}: {done.stdout[-3000:]}{done.stderr[-3000:]}"
 
 
