@@ -14,7 +14,7 @@ from rostra.v1.dns_pb2_grpc import DnsServiceStub
 
 def main(name: str, address: str, kind: str) -> None:
     question = dns.message.make_query(name, kind)
-    with grpc.insecure_channel(address) as channel:
+    with grpc.insecure_channel(address, options=[("grpc.enable_http_proxy", 0)]) as channel:
         request = QueryRequest(message=question.to_wire(), transport=DNS_TRANSPORT_TCP)
         answer = dns.message.from_wire(DnsServiceStub(channel).Query(request, timeout=10.0).message)
     print(answer.rcode().to_text(answer.rcode()))

@@ -33,7 +33,8 @@ if __name__ == "__main__":
     signal.signal(signal.SIGINT, lambda *_: stop.set())
     while not stop.is_set():
         try:
-            with grpc.insecure_channel(sys.argv[3] if len(sys.argv) > 3 else "127.0.0.1:8502") as channel:
+            address = sys.argv[3] if len(sys.argv) > 3 else "127.0.0.1:8502"
+            with grpc.insecure_channel(address, options=[("grpc.enable_http_proxy", 0)]) as channel:
                 take_part(SessionServiceStub(channel), *sys.argv[1:3])
         except grpc.RpcError as error:
             print(f"{sys.argv[2]} does not lead: lost the agent ({error.code().name}), trying again", flush=True)

@@ -37,7 +37,7 @@ def instances(catalog: CatalogServiceStub, service: str) -> Iterator[ServiceInst
 
 
 def main(address: str) -> None:
-    with grpc.insecure_channel(address) as channel:
+    with grpc.insecure_channel(address, options=[("grpc.enable_http_proxy", 0)]) as channel:
         catalog = CatalogServiceStub(channel)
         registration = Registration(
             node=Node(name="printer-1", address="127.0.0.41"),

@@ -6,7 +6,9 @@ python rest.py [HOST:PORT]
 import json
 import sys
 from typing import Any
-from urllib.request import Request, urlopen
+from urllib.request import ProxyHandler, Request, build_opener
+
+DIRECT = build_opener(ProxyHandler({}))  # urlopen would follow http_proxy, also for 127.0.0.1
 
 
 class Agent:
@@ -15,12 +17,12 @@ class Agent:
 
     def get(self, path: str) -> tuple[Any, int]:
         """What the agent answers, and the index to wait for a change of it."""
-        with urlopen(self.base + path, timeout=30) as answer:
+        with DIRECT.open(self.base + path, timeout=30) as answer:
             return json.load(answer), int(answer.headers.get("X-Consul-Index", 0))
 
     def put(self, path: str, body: object = None) -> None:
         data = None if body is None else json.dumps(body).encode()
-        urlopen(Request(self.base + path, data=data, method="PUT"), timeout=30).close()
+        DIRECT.open(Request(self.base + path, data=data, method="PUT"), timeout=30).close()
 
 
 def main(address: str) -> None:

@@ -19,7 +19,7 @@ TIMEOUT_S = 10.0
 
 
 def main(key: bytes, address: str) -> None:
-    with grpc.insecure_channel(address) as channel:
+    with grpc.insecure_channel(address, options=[("grpc.enable_http_proxy", 0)]) as channel:
         keys, sessions = KeyValueServiceStub(channel), SessionServiceStub(channel)
         node = AgentServiceStub(channel).GetSelf(GetSelfRequest(), timeout=TIMEOUT_S).node.name  # the session ends with this node
         session = sessions.CreateSession(CreateSessionRequest(session=Session(node=node, ttl="15s")), timeout=TIMEOUT_S).id

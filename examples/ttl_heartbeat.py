@@ -20,7 +20,7 @@ CHECK = LocalCheck(check_id="worker-1-alive", name="Worker heartbeat", definitio
 
 
 def main(address: str) -> None:
-    with grpc.insecure_channel(address) as channel:
+    with grpc.insecure_channel(address, options=[("grpc.enable_http_proxy", 0)]) as channel:
         agent = AgentServiceStub(channel)
         agent.RegisterService(RegisterServiceRequest(service=SERVICE, checks=[CHECK]), timeout=TIMEOUT_S)
         print(f"registered {SERVICE.name}", flush=True)

@@ -41,7 +41,8 @@ if __name__ == "__main__":
     with suppress(KeyboardInterrupt):
         while True:
             try:
-                with grpc.insecure_channel(sys.argv[2] if len(sys.argv) > 2 else "127.0.0.1:8502") as channel:
+                address = sys.argv[2] if len(sys.argv) > 2 else "127.0.0.1:8502"
+                with grpc.insecure_channel(address, options=[("grpc.enable_http_proxy", 0)]) as channel:
                     configuration.follow(KeyValueServiceStub(channel))
             except grpc.RpcError as error:
                 print(f"lost the agent ({error.code().name}), trying again", flush=True)

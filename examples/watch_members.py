@@ -30,7 +30,7 @@ def show(message: WatchMembersResponse) -> None:
 
 
 def main(address: str) -> None:
-    with grpc.insecure_channel(address) as channel:
+    with grpc.insecure_channel(address, options=[("grpc.enable_http_proxy", 0)]) as channel:
         gossip = GossipServiceStub(channel)
         while True:
             try:

@@ -29,7 +29,8 @@ if __name__ == "__main__":
     with suppress(KeyboardInterrupt):
         while True:
             try:
-                with grpc.insecure_channel(sys.argv[2] if len(sys.argv) > 2 else "127.0.0.1:8502") as channel:
+                address = sys.argv[2] if len(sys.argv) > 2 else "127.0.0.1:8502"
+                with grpc.insecure_channel(address, options=[("grpc.enable_http_proxy", 0)]) as channel:
                     watch(CatalogServiceStub(channel), sys.argv[1])
             except grpc.RpcError as error:
                 if error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED):

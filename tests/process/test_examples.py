@@ -25,10 +25,12 @@ pytestmark = pytest.mark.process
 EXAMPLES = Path(__file__).parents[2] / "examples"
 NAMES = sorted(path.name for path in EXAMPLES.glob("*.py"))
 LINES_MAX = 60
+CLOSED_PROXY = dict.fromkeys(("http_proxy", "https_proxy"), "http://127.0.0.1:0")
+"""An example that asks the proxy for its agent fails."""
 
 
 def example(name: str) -> Program:
-    return Program([sys.executable, str(EXAMPLES / name)], this_rostra().environment)
+    return Program([sys.executable, str(EXAMPLES / name)], {**this_rostra().environment, **CLOSED_PROXY})
 
 
 def run(name: str, folder: Path, *arguments: str) -> list[str]:
