@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import os
 import pty
 import select
@@ -11,7 +12,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 
 import pytest
 
@@ -27,6 +28,8 @@ FAMILY = "sleep 100 & echo $!; (setsid sh -c 'echo $$; exec sleep 100' &); echo 
 LOCK = ("lock", "-child-exit-code", "l")
 WATCH = ("watch", "-type=services")
 PATIENCE_S = 30
+PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434
+"""Numbers of system calls. A Python that was built for old kernels, such as conda's, has no functions for them."""
 
 pytestmark = pytest.mark.skipif(shutil.which("setsid") is None, reason="setsid is not on PATH")
 
@@ -47,11 +50,12 @@ class Command:
 
 def follow(stack: ExitStack, pid: int) -> int:
     def end() -> None:
-        with suppress(ProcessLookupError):
-            signal.pidfd_send_signal(process, signal.SIGKILL)
+        syscall(PIDFD_SEND_SIGNAL, process, signal.SIGKILL, None, 0)  # fails if it has ended
         os.close(process)
 
-    process = os.pidfd_open(pid)
+    syscall = ctypes.CDLL(None, use_errno=True).syscall
+    process = syscall(PIDFD_OPEN, pid, 0)
+    assert process >= 0, os.strerror(ctypes.get_errno())
     stack.callback(end)
     return process
 

@@ -114,7 +114,7 @@ def test_scripts_run_where_the_system_has_no_pidfd_open(number: int, monkeypatch
     def refuse(*_: Any) -> int:
         raise OSError(number, os.strerror(number))
 
-    monkeypatch.setattr(os, "pidfd_open", refuse)
+    monkeypatch.setattr(os, "pidfd_open", refuse, raising=False)
     for run in (asyncio.run, uvloop.run):
         assert run(sh("echo out; exit 1")) == Outcome(WARNING, "out\n")
         assert run(sh("sleep 1000", timeout_s=0.2)).output.startswith("Timed out")
