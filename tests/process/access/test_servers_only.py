@@ -269,7 +269,7 @@ def test_consensus_without_the_acl_block_follows_its_catalog_and_a_plain_role_do
         processes.append(
             Running(prepared_rostra(), tmp_path / "rest", [*shared, "-roles=gossip,catalog", ACL, f"-grpc-addr=0.0.0.0:{ports.grpc}"])
         )
-        processes[1].wait_for_line("access control does not protect consensus and gossip at the role door", 30)
+        processes[1].wait_for_line("access control does not protect consensus and gossip at the port of -grpc-addr", 30)
         processes[0].wait_for_line("this process lacks the acl block", 30)
         eventually(lambda: call(address, f"{CONSENSUS}GetConfiguration", token=ROOT) == "OK", 30, "the catalog knows the token")
         assert open_to(address) == set()

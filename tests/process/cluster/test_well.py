@@ -118,7 +118,7 @@ def test_a_client_names_a_full_etcd_and_one_that_is_down(tmp_path: Path) -> None
         with fleet.running():
             serve(client, "web")
             becomes_well(client)
-            assert "1 of 2 servers may fail" in client.api.get("/v1/console/status").text
+            assert "2 servers tolerates 1 failure" in client.api.get("/v1/console/status").text
 
             etcd.fill()
             began = time.monotonic()

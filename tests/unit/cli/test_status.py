@@ -36,6 +36,13 @@ def test_processes_on_several_hosts_are_listed_with_them(rostra, agent, hosts, l
     assert [line.split()[-1] for line in rostra("status").out.splitlines()[-3:]] == last
 
 
+def test_the_verdict_services_is_shown_as_roles_and_keeps_its_name_in_json(rostra, agent):
+    verdicts = [{"subject": "services", "state": "passing", "text": "All run, in one process.", "advice": ""}]
+    agent.answers[PATH] = status("passing") | {"verdicts": verdicts}
+    assert rostra("status").out.splitlines()[-1] == "roles    passing  All run, in one process."
+    assert json.loads(rostra("status", "-format=json").out)["verdicts"] == verdicts
+
+
 def test_a_verdict_of_any_subject_is_shown_with_its_advice(rostra: Rostra, agent: FakeAgent) -> None:
     agent.answers[PATH] = status("warning", "Save one.")
     assert rostra("status").out.splitlines() == [

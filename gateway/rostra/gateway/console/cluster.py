@@ -43,9 +43,10 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip:
     elif len(voters) == 1:
         text = "There is one server. While it is down, nothing can be written."
     elif can_lose:
-        text = f"{can_lose} of {_count(len(voters))} may fail."
+        text = f"The cluster of {_count(len(voters))} tolerates {can_lose} failure{'' if can_lose == 1 else 's'}."
     else:
-        text = f"{healthy} of {_count(len(voters))} are well, and {needed} {'is' if needed == 1 else 'are'} needed: none may fail."
+        text = f"{healthy} of {_count(len(voters))} are well, and {needed} {'is' if needed == 1 else 'are'} needed."
+        text += " The cluster tolerates no failure."
     if len(voters) < expected:
         text += f" The cluster expects {expected} servers, and has {len(voters)}."
     return {
@@ -78,7 +79,7 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led
             text += f" Alive: {sum(server.status is MemberStatus.ALIVE for server in present)} of {_count(len(rows))}. Needed: {needed}."
     else:
         why = "The leader does not answer" if shows_servers else "This token may not ask the leader (operator:read)"
-        state, text = "warning" if reasons else "unknown", f"{why}, so it is unknown how many servers may fail."
+        state, text = "warning" if reasons else "unknown", f"{why}, so it is unknown how many failures the cluster tolerates."
     return {
         "state": state,
         "from_leader": False,

@@ -13,8 +13,8 @@ from rostra.common.model.troubles import KINDS, LOST_CLUSTER, Kind, Trouble, rep
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict
 
 WELL: Final = {
-    "sync": "No change of this node waits for the log, and its views are fresh.",
-    "identity": "No node reports a namesake or a second cluster.",
+    "sync": "No change of this node waits for the log, and its copy of the catalog is up to date.",
+    "identity": "No node reports a name conflict or a second cluster.",
     "network": "No node reports a closed port, a lost address or blocked UDP.",
     "clock": "No node reports a wrong clock.",
     "progress": "No server reports that its disk or its catalog hangs.",

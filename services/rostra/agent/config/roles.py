@@ -104,4 +104,5 @@ def check_doors(merged: Merged, role: str | None, diagnostics: Diagnostics, *, i
     if role is None or role in WITHOUT_DOOR or is_dev or merged.values["data_dir"]:
         return
     if not merged.values["grpc_addr"] and not {"data_dir", "grpc_addr"} & diagnostics.bad_paths:
-        diagnostics.problem("-data-dir", f"the role {role} needs a door: add -data-dir for a socket in that folder, or -grpc-addr for TCP")
+        advice = "add -data-dir for a socket in that folder, or -grpc-addr for TCP"
+        diagnostics.problem("-data-dir", f"the role {role} has no address to listen on: {advice}")

@@ -130,7 +130,7 @@ def _settle_agents(merged: Merged, diagnostics: Diagnostics) -> None:
     has_certificate, has_authority = bool(values["tls.internal_rpc.cert_file"]), _has_authority(merged, AGENTS)
     has_door = _has_door_for_agents(merged)
     if has_authority and not has_certificate and not has_door:
-        merged.derive("tls.internal_rpc.verify_incoming", False, "no door for other agents")
+        merged.derive("tls.internal_rpc.verify_incoming", False, "no port for other agents")
         if not _source(merged, AGENTS, "verify_outgoing").startswith("tls."):  # so that the effective configuration means the same
             merged.derive("tls.internal_rpc.verify_outgoing", True, "with an authority")
             merged.given.add("tls.internal_rpc.verify_outgoing")
@@ -199,7 +199,7 @@ def warn_of_plaintext(merged: Merged, diagnostics: Diagnostics) -> None:
         and not merged.values["tls.internal_rpc.verify_incoming"]
     ):
         source = _source(merged, AGENTS, "verify_incoming")
-        diagnostics.warn(merged.origin(source), "the server port and role doors on TCP accept clients without a certificate: anyone who "
+        diagnostics.warn(merged.origin(source), "the server port and -grpc-addr accept clients without a certificate: anyone who "
                       "can connect to them has full control of this node")  # fmt: skip
 
 
@@ -227,7 +227,7 @@ def _plaintext_doors(merged: Merged) -> Iterator[tuple[str, str, str, str]]:
 
     if values["grpc_addr"] and not has_agents_tls:  # access control does not cover consensus and gossip there
         full_control = "neither encrypted nor authenticated: anyone who can connect to it has full control of this node"
-        yield "role door", "grpc_addr", values["grpc_addr"], full_control
+        yield "port for other roles", "grpc_addr", values["grpc_addr"], full_control
     if "consensus" in values["roles"] and not has_agents_tls:
         address = host_port(values["bind_addr"], values["ports.server"])
         yield "server port", "bind_addr", address, danger("can write to the catalog and take part in Raft")

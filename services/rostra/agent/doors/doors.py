@@ -133,7 +133,7 @@ def _role_door_on_tcp(assembly: Assembly, names: PeerNames, rights: DoorRights) 
     has_unjudged = assembly.wiring.is_here("consensus") or assembly.wiring.is_here("gossip")
     if assembly.settings.acl.enabled and has_unjudged and not names.can_tell and (not is_local(host) or is_unspecified(host)):
         log.warning(
-            "access control does not protect consensus and gossip at the role door: any caller can use them without a token",
+            "access control does not protect consensus and gossip at the port of -grpc-addr: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
     return guarded(assembly.wiring.handlers, Listener.ROLE_DOOR, Judges(standing, rights))

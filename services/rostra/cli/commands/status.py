@@ -32,6 +32,8 @@ COLOURS: Final = {
     **dict.fromkeys(("critical", "down", "stopped"), "red"),
 }
 SERVICES: Final = ("Service", "State", "Version", "PID", "Address")
+LABELS: Final = {"services": "roles"}
+"""By subject, its name in the table, where that differs. A reader would take "services" for the registered ones."""
 MOST_REPLICAS: Final = 20
 HEADINGS: Final = {"passing": "is well", "unknown": "may be well, but not everything is known"}
 NO_SERVER: Final = "no server answers"
@@ -45,10 +47,10 @@ def run(arguments: Sequence[str]) -> int:
     parser = Parser(
         "status",
         """
-        Shows whether a node is well, and if not, what to do: the servers and how many may fail, the services of the node (gossip,
-        consensus, catalog, local, dns, gateway), certificates, access control, the disk, backups, whether the node's changes reach the
-        log and its views are fresh, and what the nodes report: a namesake, a second cluster, a closed port, a lost address, blocked
-        UDP, a wrong clock, a server that hangs.
+        Shows whether a node is well, and if not, what to do: the servers and how many failures they tolerate, the roles of the node
+        (gossip, consensus, catalog, local, dns, gateway), certificates, access control, the disk, backups, whether the node's changes
+        reach the log and its copy of the catalog is up to date, and what the nodes report: a name conflict, a second cluster, a closed
+        port, a lost address, blocked UDP, a wrong clock, a server that hangs. It does not judge the services that you have registered.
 
             rostra status
 
@@ -125,7 +127,8 @@ def _show(status: Status) -> None:
     rows = [["Subject", "State", "Details"]]
     for verdict in verdicts:
         first, *rest = _lines(verdict["text"], room) + (_lines(f"To do: {verdict['advice']}", room) if verdict["advice"] else [])
-        rows += [[verdict["subject"], verdict["state"], first], *(["", "", line] for line in rest)]
+        label = LABELS.get(verdict["subject"], verdict["subject"])
+        rows += [[label, verdict["state"], first], *(["", "", line] for line in rest)]
     if not status["node"]:
         rows.append(["others", "unknown", "Nothing else could be asked."])
     print_table(rows, COLOURS)

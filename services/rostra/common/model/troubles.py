@@ -45,14 +45,14 @@ KINDS: Final[Mapping[str, Kind]] = {
     "stale_views": Kind(
         "sync",
         True,
-        "No server confirms that this node's views of the catalog are up to date, so DNS and stale reads may give old answers.",
+        "No server confirms that this node's copy of the catalog is up to date, so DNS and stale reads may give old answers.",
         "Mend what the error or another verdict names. Otherwise check the way to the servers, and read the log.",
         is_gossiped=False,
     ),
     "stale_remote_views": Kind(
         "sync",
         False,
-        "No server of another datacenter confirms that this node's views of it are up to date, so answers about it may be old.",
+        "No server of another datacenter confirms that this node's copy of its catalog is up to date, so answers about it may be old.",
         "Run rostra status in that datacenter, and check that the servers of both reach each other.",
         is_gossiped=False,
     ),

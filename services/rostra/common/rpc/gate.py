@@ -30,7 +30,7 @@ MAX_NAMED: Final = 16
 
 _REFUSED = Counter(
     "rostra_door_refused",
-    "Calls that a door refused because the caller is no server, no role of the node, or no member",
+    "Calls that a port refused because the caller is no server, no role of the node, or no member",
     ["door", "service", "method"],
 )
 

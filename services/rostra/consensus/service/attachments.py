@@ -60,7 +60,7 @@ class Attachments(ABC):
         if applied_index > view.log.last_index:
             raise NotReady(f"this server's log ends at {view.log.last_index}, before the state machine's place {applied_index}")
         if primary and self._primary is not None:
-            raise Conflict("another primary state machine is attached")
+            raise Conflict("another primary catalog is attached to this consensus: stop it, or start this catalog with -observer")
         known = view.log.term(applied_index) == applied_term
         attachment = Attachment(self, applied_index=applied_index, restore=not known, primary=primary, window_bytes=window_bytes)
         self._attachments.add(attachment)

@@ -52,7 +52,7 @@ def test_a_role_alone_needs_a_door(role: str, problems: Callable[..., Any], load
         loaded(*upstreams, "-grpc-addr=127.0.0.1:9001", "-data-dir=/data", role=role)
     else:
         assert problems(*upstreams, role=role) == (
-            f"-data-dir: the role {role} needs a door: add -data-dir for a socket in that folder, or -grpc-addr for TCP",
+            f"-data-dir: the role {role} has no address to listen on: add -data-dir for a socket in that folder, or -grpc-addr for TCP",
         )
         assert loaded(*upstreams, "-grpc-addr=127.0.0.1:9001", role=role).settings.roles.grpc_addr == "127.0.0.1:9001"
 

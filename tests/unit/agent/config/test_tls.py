@@ -174,7 +174,7 @@ def test_names_cannot_be_checked_without_a_datacenter_to_have_in_them(problems: 
         (["-server", "-bootstrap", "-data-dir=/d", "-bind=10.1.2.3"], "the server port at 10.1.2.3:8300"),
         (["-dev", "-client=0.0.0.0"], "the HTTP port at 0.0.0.0:8500"),
         (["-dev", "-client=0.0.0.0"], "the gRPC port at 0.0.0.0:8502"),
-        (["-dev", "-grpc-addr=10.1.2.3:7000"], "the role door at 10.1.2.3:7000"),
+        (["-dev", "-grpc-addr=10.1.2.3:7000"], "the port for other roles at 10.1.2.3:7000"),
     ],
 )
 def test_a_plaintext_door_that_others_reach_is_warned_of_by_name(flags: list[str], named: str, loaded: Load) -> None:

@@ -192,7 +192,7 @@ async def test_a_state_machine_of_another_cluster_or_ahead_of_the_log_is_refused
 async def test_one_primary_at_a_time(open_stores: Open) -> None:
     async with leading(open_stores) as consensus:
         primary = consensus.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)
-        with pytest.raises(Conflict, match="another primary"):
+        with pytest.raises(Conflict, match=r"another primary .* -observer"):
             consensus.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)
         primary.detach()
         consensus.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)

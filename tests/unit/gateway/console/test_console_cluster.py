@@ -33,7 +33,8 @@ def server(name, **fields):
 
 def test_healthy_servers_say_how_many_may_fail():
     found = by_autopilot(state(server("s2"), server("s3"), spare=1))
-    assert (found["state"], found["can_lose"], found["needed"], found["text"]) == ("passing", 1, 2, "1 of 3 servers may fail.")
+    assert (found["state"], found["can_lose"], found["needed"]) == ("passing", 1, 2)
+    assert found["text"] == "The cluster of 3 servers tolerates 1 failure."
     assert (found["term"], found["leader"], found["commit_index"], found["reasons"]) == (4, "s1", 81_204, [])
     assert by_autopilot(state())["text"] == "There is one server. While it is down, nothing can be written."
 
@@ -51,7 +52,7 @@ def test_healthy_servers_say_how_many_may_fail():
 def test_an_unhealthy_server_has_a_reason(fields, reason):
     found = by_autopilot(state(server("s2"), server("s3", healthy=False, **fields)))
     assert (found["state"], found["healthy_voters"], found["reasons"]) == ("warning", 2, [f"s3: {reason}"])
-    assert found["text"] == "2 of 3 servers are well, and 2 are needed: none may fail."
+    assert found["text"] == "2 of 3 servers are well, and 2 are needed. The cluster tolerates no failure."
 
 
 def test_a_server_whose_log_is_unknown_is_not_behind_by_the_whole_index():

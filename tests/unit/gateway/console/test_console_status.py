@@ -30,7 +30,7 @@ def seen(cluster, hidden=()):
 @pytest.mark.parametrize(
     ("cluster", "unreached", "expected", "said"),
     [
-        (seen(by_autopilot(state(server("s2"), server("s3"), spare=1))), "", "passing", "1 of 3 servers may fail."),
+        (seen(by_autopilot(state(server("s2"), server("s3"), spare=1))), "", "passing", "of 3 servers tolerates 1 failure."),
         (seen(by_autopilot(state(server("s2"), server("s3", healthy=False, serf_status="failed")))), "", "warning", "s3: gossip has lost"),
         (seen(by_gossip([member("s1", MemberStatus.FAILED)], is_led=False, shows_servers=True)), "", "critical", "Start the servers"),
         (seen(by_gossip([member("s1")], is_led=False, shows_servers=True)), "", "critical", "Enough servers run"),
@@ -85,7 +85,7 @@ def test_a_server_that_does_not_vote_yet_does_not_count():
 @pytest.mark.parametrize(("is_led", "unreached"), [(False, ""), (False, "No cluster leader"), (True, "")])
 def test_on_etcd_one_server_is_enough_and_the_advice_names_etcd(is_led, unreached):
     servers = [with_tags("s1", engine="etcd", port="8300"), member("s2")]
-    assert by_autopilot(state(server("s2"), spare=1), (), servers)["text"] == "1 of 2 servers may fail."
+    assert by_autopilot(state(server("s2"), spare=1), (), servers)["text"] == "The cluster of 2 servers tolerates 1 failure."
     advice = verdicts.of_servers(seen(by_gossip(servers, is_led=is_led, shows_servers=True)), unreached).advice
     assert ("etcd" in advice, "each other" in advice) == (True, False)
 

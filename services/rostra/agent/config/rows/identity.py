@@ -52,7 +52,7 @@ ADDRESS_KEYS = (
         field="addresses.http", takes_sockets=True),
     Key(WORKS, "addresses.https", ADDRESSES, (), "Addresses of HTTPS, or unix://PATH; client_addr if not given.",
         flags=("https-bind",), field="addresses.https", takes_sockets=True),
-    Key(WORKS, "addresses.grpc", ADDRESSES, (), "Addresses of the public gRPC door, or unix://PATH; client_addr if not given.",
+    Key(WORKS, "addresses.grpc", ADDRESSES, (), "Addresses of the public gRPC port, or unix://PATH; client_addr if not given.",
         field="addresses.grpc", takes_sockets=True),
     Key(HARMLESS, "addresses.grpc_tls", ADDRESSES, (), "Addresses of gRPC with TLS.", note=NO_SECOND),
     Key(WORKS, "translate_wan_addrs", BOOL, False, "Give WAN addresses in answers of HTTP and DNS about other datacenters.",
@@ -70,7 +70,7 @@ PORTS = (
     Key(WORKS, "ports.https", PORT, -1, "HTTPS; -1 turns it off.", flags=("https-port",), field="ports.https"),
     Key(WORKS, "ports.dns_tls", PORT, -1, "DNS over TLS, with the certificate of tls.https; -1 turns it off.", flags=("dns-tls-port",),
         field="ports.dns_tls", why="Consul has no DNS over TLS; the port of RFC 7858 is 853"),
-    Key(WORKS, "ports.grpc", PORT, 8502, "The public gRPC door; -1 turns it off. If no setting mentions it, it is no more open than the "
+    Key(WORKS, "ports.grpc", PORT, 8502, "The public gRPC port; -1 turns it off. If no setting mentions it, it is no more open than the "
         "HTTP API.", flags=("grpc-port",), field="ports.grpc", why="the typed gRPC API is the point of rostra"),
     Key(HARMLESS, "ports.grpc_tls", PORT, -1, "gRPC with TLS; -1 turns it off.", flags=("grpc-tls-port",), field="ports.grpc_tls",
         note=NO_SECOND),

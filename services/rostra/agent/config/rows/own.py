@@ -19,9 +19,9 @@ ROLES = (
     Key(WORKS, "upstreams.catalog", TARGETS, (), "Addresses of catalogs in other processes.", flags=("catalog",),
         field="roles.catalog"),
     Key(WORKS, "upstreams.local", TARGETS, (), "Address of local in another process.", flags=("local",), field="roles.local"),
-    Key(WORKS, "grpc_addr", Kind.LISTEN, "", "TCP address of the role door, in addition to its socket; TLS as in tls.internal_rpc.",
+    Key(WORKS, "grpc_addr", Kind.LISTEN, "", "TCP address for the node's other roles, besides the socket; TLS as in tls.internal_rpc.",
         flags=("grpc-addr",), field="roles.grpc_addr",
-        why="clients of a role door have full control of the node, so it is opened only on request"),
+        why="clients of this port have full control of the node, so it is opened only on request"),
     Key(WORKS, "observer", Kind.BOOL, False, "This catalog only follows the log: it takes no snapshots and never does the leader's work.",
         flags=("observer",), field="roles.observer"),
 )  # fmt: skip

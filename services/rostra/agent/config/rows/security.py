@@ -88,7 +88,7 @@ _MATERIAL: tuple[tuple[str, Kind, Value, str], ...] = (
     ("cert_file", STRING, "", "Certificate with its intermediate certificates, PEM."),
     ("key_file", STRING, "", "Private key of the certificate, PEM; must not be readable by all users."),
 )
-_SECTIONS = {"defaults": "all of these", "https": "HTTPS", "grpc": "the public gRPC port", "internal_rpc": "the server port and role doors"}
+_SECTIONS = {"defaults": "all of these", "https": "HTTPS", "grpc": "the public gRPC port", "internal_rpc": "the server port and grpc_addr"}
 _VERSIONS = ("tls_auto", "tlsv1_0", "tlsv1_1", "tlsv1_2", "tlsv1_3")
 _SUITES = "Cipher suites of TLS 1.2 by their IANA names, separated by commas."
 
