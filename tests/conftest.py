@@ -60,7 +60,8 @@ LONG = (
     "unit/consensus/service/test_succession.py", "unit/catalog/acl/test_dates.py", "simulation/gossip/test_blocked_udp.py",
     "unit/catalog/test_interop.py", "unit/agent/config/test_consul.py", "unit/test_contracts.py", "unit/test_deploy.py",
     "unit/catalog/store/test_objects.py", "unit/common/rpc/test_swallowed.py", "simulation/gossip/test_namesakes.py",
-    "unit/test_idle_libraries.py",
+    "unit/test_idle_libraries.py", "unit/test_tree.py", "unit/test_docs.py", "unit/test_benchmark_report.py",
+    "unit/views/test_hub_writes.py", "unit/views/test_hub_outage.py", "unit/agent/paths/test_read_paths.py",
 )  # fmt: skip
 """Folders and files whose tests get the marker ``long``. So does each test marked ``interop``, and each property test (hypothesis).
 A single test that takes over a second has the marker itself."""
