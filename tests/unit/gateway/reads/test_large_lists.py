@@ -262,6 +262,7 @@ async def test_with_a_server_that_has_no_lists_views_answer_or_refuse(roomy, tig
 
 @pytest.mark.parametrize("path", ["health_state/any", "health_service/web", "services/"])
 async def test_no_turn_grows_with_the_list(catalog, tight, monkeypatch, path):
+    monkeypatch.setattr(time_slices, "OVERRUN_S", float("inf"))  # a rest after the first read would never end on the stopped clock
     longest = []
     for numbers in (range(14, 40), range(40, 320)):
         await asyncio.gather(*(catalog.role.writes.write(instance(number)) for number in numbers))
