@@ -77,6 +77,12 @@ def test_which_backup_waits_for_its_restore(names, past, expected):
     assert (found and found.name) == expected
 
 
+def test_a_log_that_was_only_renamed_has_not_begun_empty():
+    files, cluster = [Stored(backup(LOST, 2), 1, 0)], f"{NEW}-0000-4000-8000-000000000001"
+    assert lost_backup(files, "dc1", cluster, Past(), 2e9) is not None
+    assert lost_backup(files, "dc1", as_renamed(cluster), Past(), 2e9) is None
+
+
 async def test_the_trouble_outlasts_backups_and_restarts_and_ends_with_the_restore(server, near):
     lost = await lose(server)
     for _ in range(4):
