@@ -15,6 +15,7 @@ from rostra.catalog.backup.destinations import FolderDestination, is_gone
 from rostra.catalog.backup.lost_cluster import Past, lost_backup
 from rostra.common.backup.places import Stored
 from rostra.common.backup.schedule import OUTDATED
+from rostra.common.model.cluster_ids import as_renamed
 from rostra.common.telemetry import troubles
 
 from .test_schedule import HOUR, Server, restored
