@@ -20,6 +20,8 @@ from .visitor import Visitor
 HOST = "127.36.0.1"
 """Of every agent here, except those of a ``Site``. Nothing else exists for the browser."""
 SITE_HOSTS = ("127.0.33.1", "127.0.33.2")
+UP_HOST = "127.0.0.4"
+"""Of the first client of ``rostra up -servers 3``."""
 SOON_S = 5.0
 
 
@@ -44,7 +46,7 @@ def browser() -> Iterator[Browser]:
     if program is None:
         pytest.skip("needs chromium on PATH, or ROSTRA_BROWSER")
     expect.set_options(timeout=stretched(SOON_S) * 1000)
-    with chromium(program, HOST, *SITE_HOSTS) as started:
+    with chromium(program, HOST, UP_HOST, *SITE_HOSTS) as started:
         yield started
 
 

@@ -78,6 +78,7 @@ def test_a_pasted_link_is_a_login_page_and_then_opens_with_the_menu_of_the_token
     visitor.open("dc1/kv/shop/size")
     expect(page.get_by_role("heading", level=1)).to_have_text("Login")
     expect(menu).to_have_count(0)
+    expect(page.get_by_role("main")).to_contain_text("admin.env")
     visitor.check_accessibility()
     page.get_by_label("Secret ID").fill("wrong")
     visitor.click("Use this token")
@@ -85,7 +86,7 @@ def test_a_pasted_link_is_a_login_page_and_then_opens_with_the_menu_of_the_token
     page.get_by_label("Secret ID").fill(READER)
     visitor.click("Use this token")
     expect(page.locator("pre.value")).to_have_text("4")
-    expect(menu).to_have_text(["Now", "Changes", "Keys", "Locks", "Access"])
+    expect(menu).to_have_text(["Overview", "Keys", "Access"])
     visitor.click("Forget the token")
     expect(page.get_by_role("heading", level=1)).to_have_text("Login")
 
@@ -96,7 +97,7 @@ def test_unknown_rights_hide_no_page(visitor: Visitor) -> None:
     for path in ("dc1/kv/", "dc1/locks", "dc1/services"):
         visitor.open(path)
         expect(visitor.page.get_by_text("No token is entered, so you see what everyone may see.")).to_be_visible()
-    expect(visitor.page.get_by_role("link", name="Status")).to_be_visible()
+    expect(visitor.page.get_by_role("link", name="Cluster", exact=True)).to_be_visible()
 
 
 def test_why_a_request_is_refused(visitor: Visitor) -> None:

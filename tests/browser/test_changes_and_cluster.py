@@ -36,7 +36,7 @@ def test_the_changes_of_a_service_are_found_by_its_name(visitor):
 
 def test_every_page_says_how_many_servers_may_fail_and_one_click_why(visitor):
     visitor.open("dc1/nodes")
-    state = visitor.page.get_by_role("link", name="cluster works, but no server may fail")
+    state = visitor.page.get_by_role("link", name="cluster works, but tolerates no failure")
     expect(state).to_be_visible()
     visitor.click(state)
     expect(visitor.page.get_by_text("One server. If it stops, nothing can be written.")).to_be_visible()

@@ -8,6 +8,8 @@ import re
 import pytest
 from playwright.sync_api import Browser, expect
 
+from tests.support.pressure import stretched
+
 from ..process.harness.deployment import Deployment
 from .conftest import visiting
 from .visitor import Visitor
@@ -69,3 +71,23 @@ def test_the_start_page_has_a_strip_for_each_troubled_service(visitor: Visitor, 
     visitor.open()
     expect(visitor.page.locator(".strips svg:has(.warning, .critical)")).to_have_count(len(troubled))
     assert sorted(visitor.page.locator(".strips a").all_text_contents()) == sorted(troubled) != []
+
+
+def test_there_are_six_tabs_and_each_address_is_in_one(visitor: Visitor) -> None:
+    menu = visitor.page.get_by_role("navigation", name="Menu")
+    for path, tab, title in (("changes", "Overview", "Changes"), ("map", "Nodes", "Map"), ("status", "Cluster", "Status")):
+        visitor.open(f"dc1/{path}")
+        expect(menu.get_by_role("link")).to_have_text(["Overview", "Services", "Nodes", "Keys", "Cluster", "Access"])
+        expect(visitor.page.locator("nav [aria-current]")).to_have_text([tab, title])
+
+
+def test_the_charts_of_a_new_agent_fill_their_width(visitor: Visitor) -> None:
+    visitor.open()
+    page = visitor.page
+    expect(page.get_by_role("img", name=re.compile(r"Latency \(p95\): last .*, peak [\d.]+ ms"))).to_be_visible(
+        timeout=stretched(20) * 1000
+    )
+    expect(page.get_by_role("img", name=re.compile(r"Errors \(5xx\): .*peak 0/s"))).to_be_visible()
+    for chart in (page.locator(".chart.requests svg"), page.locator(".strips svg").first):
+        assert chart.evaluate("svg => svg.getBBox().width / svg.viewBox.baseVal.width") > 0.5
+    visitor.check_accessibility()

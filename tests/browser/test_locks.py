@@ -30,16 +30,18 @@ def hold(agent: Deployment) -> Iterator[Hold]:
         agent.api.put(f"/v1/session/destroy/{session}")
 
 
-def test_the_holder_of_a_lock_is_one_click_away(visitor: Visitor, hold: Hold) -> None:
+def test_the_holder_of_a_lock_is_two_clicks_away(visitor: Visitor, hold: Hold) -> None:
     hold("worker-3", "jobs/leader", TTL="60s")
     visitor.open()
+    visitor.click("Keys")
     visitor.click("Locks")
     row = visitor.page.get_by_role("row", name="jobs/leader")
     expect(row).to_contain_text("worker-3 on here")
     expect(row).to_contain_text("here fails, or it is not renewed for 1 min")
-    assert visitor.clicks == 1
+    assert visitor.clicks == 2
 
     visitor.open()
+    visitor.press("Keys")
     visitor.press("Locks")
     expect(row).to_contain_text("worker-3 on here")
 

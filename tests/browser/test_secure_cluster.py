@@ -100,7 +100,12 @@ def test_an_invited_machine_has_its_policy_and_can_be_removed_without_a_new_key(
     create(server.api, "policy", Name="web-machines", Rules='service_prefix "web" { policy = "write" }')
     visitor.allow("status of 400")
     open_with(visitor, cluster.alice, "dc1/now")
+    visitor.click("Access")
+    visitor.click("Tokens")
+    expect(page.get_by_role("row", name="invitation for servers")).to_contain_text("admits servers: full control")
+    visitor.click("Nodes")
     visitor.click("Members")
+    expect(page.get_by_role("search").get_by_role("button")).to_have_count(0)
     visitor.click("Invite …")
     for label, bad, said, good in (("Number", "one", "Uses", "2"), ("Policies", "global-management", "only rules for", "web-machines")):
         dialog.get_by_label(label).fill(bad)

@@ -206,7 +206,7 @@ def test_another_machine_is_put_into_maintenance_and_removed_when_dead(visitor: 
     expect(operator.heading).to_have_text("Nodes")
     assert operator.clicks <= 3
     eventually(lambda: not agent.api.get("/v1/health/service/mail").json(), JOIN_S)
-    operator.choose("Now")
+    operator.choose("Overview")
     expect(operator.heading).to_contain_text("1 service is gone")
     expect(operator.row("mail")).to_contain_text("removed with the failed node worker")
 

@@ -8,9 +8,9 @@ from ..process.harness.deployment import Deployment
 from .conftest import visiting
 from .received import Received
 
-FIRST_KB = 60
+FIRST_KB = 70
 ALL_KB = 150
-MENU = ("Services", "Nodes", "Changes", "Cluster", "Status", "Map", "Keys", "Locks", "Settings")
+MENU = ("Changes", "Services", "Nodes", "Map", "Keys", "Locks", "Cluster", "Status", "Access", "Settings")
 
 
 def test_the_first_page_and_all_of_them_are_small(browser: Browser, agent: Deployment) -> None:

@@ -117,6 +117,7 @@ def test_now_does_not_call_all_services_well_if_the_token_hides_some(visitor: Vi
     main = show(visitor, "auth", "now")
     expect(main.get_by_role("heading", level=1)).to_have_text("No problem in what this token may read")
     expect(visitor.page.get_by_role("link", name="state of the cluster unknown")).to_be_visible()
+    expect(main).to_contain_text("Unknown: this needs agent:read on this node.")
     assert ticks(visitor.page.locator("body")) == 0
     visitor.page.get_by_role("combobox").fill("billing")
     expect(visitor.page.get_by_role("listbox")).to_have_text(NOTHING)
@@ -201,6 +202,8 @@ def test_a_cluster_whose_leader_was_not_asked_is_unknown(visitor: Visitor) -> No
     expect(main).to_contain_text("Unknown: the leader could not be asked")
     expect(main.get_by_role("row", name="s2")).to_have_text("s2 unknown0.3.0")
     expect(main).not_to_contain_text("Term")
+    expect(main.get_by_role("figure")).to_contain_text("Leader unknown")
+    assert ticks(main.get_by_role("group", name="s2")) == 0
     assert ticks(visitor.page.locator("header, .verdict, table[aria-label=Servers]")) == 0
 
 
@@ -228,7 +231,7 @@ def test_status_shows_the_verdicts_of_the_command_and_the_services(visitor: Visi
     for verdict in verdicts:
         expect(main.get_by_role("table", name="Status")).to_contain_text(verdict["text"])
         expect(main).to_contain_text(verdict["advice"])
-    expect(main.get_by_role("table", name="Services of this node")).to_contain_text("running")
+    expect(main.get_by_role("table", name="Roles of this node")).to_contain_text("running")
     visitor.check_accessibility()
 
 

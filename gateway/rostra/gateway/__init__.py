@@ -8,6 +8,7 @@ Each folder imports only those above it:
 ``console``  ``/v1/console`` and the web console
 ``server``   sockets and connections, and the steps of a request
 
+``traffic``  the requests, errors and latencies of the last minutes
 ``routes``   collects the routes that ``api`` and ``console`` export
 ``openapi``  the API description, and the page at ``/``
 ``role``     builds the gateway from its ``settings``; ``metrics`` has its Prometheus metrics

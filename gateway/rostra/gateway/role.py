@@ -19,6 +19,7 @@ from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.protocol import HttpProtocol
 from rostra.gateway.server.sockets import Sockets
 from rostra.gateway.settings import GatewaySettings, Limits
+from rostra.gateway.traffic import Traffic
 
 log = logging.getLogger("rostra.gateway")
 
@@ -37,7 +38,8 @@ class GatewayRole:
         ports: Ports = OWN_PORTS,
     ) -> None:
         """With ``tls``, HTTPS is served too if ``settings`` has a port for it."""
-        self.table, self._reads = build_table(backends, settings)
+        traffic = Traffic()
+        self.table, self._reads = build_table(backends, settings, traffic)
         guard = Guard(
             settings.node_name,
             backends.callers,
@@ -46,7 +48,7 @@ class GatewayRole:
             datacenter=settings.datacenter,
             datacenters=backends.datacenters,
         )
-        self.door = Door(self.table, self._reads, backends.keys, backends.writer, settings, guard, rates, backends.near)
+        self.door = Door(self.table, self._reads, backends.keys, backends.writer, settings, guard, rates, backends.near, traffic)
         self._sockets = Sockets(self.door, settings, tls, ports)
         self._started = False
         self._is_draining = False

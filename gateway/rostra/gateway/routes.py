@@ -22,13 +22,14 @@ from rostra.gateway.api.operator.status import StatusReads
 from rostra.gateway.api.queries.queries import QueryEndpoints
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.traffic import Traffic
 
 
-def build_table(backends: Backends, settings: GatewaySettings) -> tuple[Table, Reads]:
+def build_table(backends: Backends, settings: GatewaySettings, traffic: Traffic | None = None) -> tuple[Table, Reads]:
     """The routes, and the reads that answer from the views of this datacenter."""
     nodes = NodeCoordinates(backends.gossip, backends.catalog, backends.callers)
     reads = Reads(backends.reader, backends.lists, nodes, settings)
-    context, table = Context(backends, settings, reads.query_slots), Table()
+    context, table = Context(backends, settings, reads.query_slots, traffic or Traffic()), Table()
     catalog = AllDatacenters(context, reads)
     table.add(discovery.routes(context, catalog))
     table.add(KeyEndpoints(context, catalog).routes())

@@ -17,6 +17,7 @@ One HTML page for every path below ``ui_config.content_path``, and the files tha
 ``hidden``       what the rights of a token may hide
 ``situation``    the lists that also need the leader, gossip or other datacenters
 ``cluster``      how the servers are, in words
+``roles``        the roles of each server, as other nodes know them
 ``certificates`` the certificates that end soon
 ``status``       asks for the facts of ``rostra status``
 ``verdicts``     judges them, and says what to do

@@ -14,7 +14,7 @@ from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Handler, R
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.console.events import gzipped, plain
-from rostra.gateway.console.hidden import filter_headers, readable_by
+from rostra.gateway.console.hidden import filter_headers, hidden_from, readable_by
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
@@ -25,6 +25,7 @@ from rostra.gateway.console.watch import Watches
 from rostra.gateway.http.answer import VARY, Answer, Header, StreamedAnswer
 from rostra.gateway.http.compression import GZIP, accepts_gzip
 from rostra.gateway.http.request import Parameters, Request
+from rostra.gateway.traffic import STEP_S
 
 EVENT_STREAM: Final = "text/event-stream"
 STREAM_HEADERS: Final[tuple[Header, ...]] = (
@@ -69,6 +70,7 @@ class ConsoleEndpoints(Subject):
         self._status = Status(context, situation)
         self._places = Places(context, nodes)
         self._watches = Watches()
+        self._traffic = context.traffic
         self._watched: Mapping[str, Source] = {
             "now": situation.now,
             "services": lists.services,
@@ -107,6 +109,8 @@ class ConsoleEndpoints(Subject):
             route("/v1/console/status", "Shows whether this node and its servers are well, and if not, what to do.",
                   show(self._status.status), (Right(Resource.AGENT, READ, On.AGENT, hides=True), SEE_NODES, operator),
                   answers_unchecked=True),
+            route("/v1/console/traffic", "Shows the requests, errors and latency of this gateway in the last ten minutes.",
+                  show(self.traffic), (Right(Resource.AGENT, READ, On.AGENT, hides=True),)),
             route("/v1/console/coordinates", "Lists the network coordinates of the nodes, in short.", self._places.coordinates,
                   (SEE_NODES,), ("dc",)),
             route("/v1/console/rights", "Lists the resources of which the token may read anything.",
@@ -118,6 +122,13 @@ class ConsoleEndpoints(Subject):
     async def rights(self, request: Request) -> Answer:
         """Answers from the token's rules alone, so the menu of the console does not wait for the leader."""
         return self._json(request, {"readable": readable_by(request)})
+
+    async def traffic(self, request: Request, _options: ReadOptions) -> Fields:
+        """``steps`` is None without agent:read."""
+        if self._other(request):
+            raise invalid("dc", request.parameters.get("dc"), f"{self._settings.datacenter}, because the traffic is that of this node")
+        hidden = hidden_from(request, agent=self._settings.node_name)
+        return {"step_ms": STEP_S * 1000, "steps": None if hidden else self._traffic.steps(), "hidden": hidden}
 
     async def watch(self, request: Request) -> StreamedAnswer:
         """Streams one of the lists. A mistake in its parameters is answered as by the list itself."""

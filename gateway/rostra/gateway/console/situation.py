@@ -21,6 +21,7 @@ from rostra.gateway.console.cluster import by_autopilot, by_gossip, in_short, me
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
+from rostra.gateway.console.roles import with_roles
 from rostra.gateway.http.request import Request
 
 ANSWER_S: Final = 2.0
@@ -44,7 +45,7 @@ class Situation(Subject):
         cluster = await self.cluster_of(request, members)
         return {
             **overview,
-            "cluster": in_short(cluster),
+            "cluster": {**in_short(cluster), "from_leader": cluster["from_leader"]},
             "certificates": None if members is None else certificates(visible(members, request), time.time()),
             "node": self._settings.node_name,
             "datacenter": self._lists.elsewhere(request) or self._settings.datacenter,
@@ -56,7 +57,9 @@ class Situation(Subject):
         """The servers and the number of members. The servers are listed only with ``operator:read``."""
         if options.wait_index:
             await asyncio.sleep(options.wait_s)  # nothing tells when it changes
-        return await self.cluster_of(request, await self.members(request))
+        members = await self.members(request)
+        cluster = await self.cluster_of(request, members)
+        return {**cluster, "servers": with_roles(cluster["servers"], members or ())}
 
     async def cluster_of(self, request: Request, members: Sequence[Member] | None) -> Fields:
         """``cluster``, for a result of ``members``."""

@@ -29,6 +29,7 @@ from rostra.gateway.server.request_log import RequestLog
 from rostra.gateway.server.router import Router
 from rostra.gateway.server.rules import Rules
 from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.traffic import Traffic
 from rostra.views.barriers import Barrier
 from rostra.views.reader import BatchWriter
 
@@ -70,6 +71,7 @@ class Door:
         guard: Guard | None = None,
         rates: Rates | None = None,
         near: NearReads | None = None,
+        traffic: Traffic | None = None,
     ) -> None:
         self.guard = guard or Guard(settings.node_name)
         self.rates = rates or Rates()
@@ -92,6 +94,8 @@ class Door:
         self.memo = Memo(self.router.head, None if near is None else at_once)
         self.answered = dict.fromkeys(metrics.WAYS, 0)
         """Requests answered in each way since the last sweep, which adds them to the metrics."""
+        self.traffic = traffic or Traffic()
+        self.tally = self.traffic.tally
         self._drain_s = settings.drain_s
         self.is_closing = False
         """Whether each further answer closes its connection."""
@@ -177,6 +181,7 @@ class Door:
 
     def _count(self) -> None:
         metrics.BLOCKED.set(self.reads.query_slots.taken)
+        self.traffic.report(sum(self.answered.values()))
         for way, counter in metrics.WAYS.items():
             counter.inc(self.answered[way])
             self.answered[way] = 0

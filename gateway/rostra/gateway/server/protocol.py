@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Mapping
+from time import perf_counter
 from typing import Final, cast
 
 import httptools
@@ -99,6 +100,8 @@ class HttpProtocol(asyncio.Protocol):
         """None if the handler reads the body as a stream."""
         self._misses = 0
         """Requests in a row that the memo has not answered."""
+        self._timed_since = 0.0
+        """When the current request arrived, if it is in the sample of latencies."""
         self._parsed: list[Head | None] = []
         """The heads in the present chunk; None for one that the memo must not have."""
 
@@ -186,6 +189,11 @@ class HttpProtocol(asyncio.Protocol):
         if self._is_deaf:
             return
         self._is_active = True
+        tally = self.door.tally
+        if self._current is None and not self._in_message:
+            tally.until_timed -= 1
+            if tally.until_timed <= 0:
+                tally.until_timed, self._timed_since = tally.stride, perf_counter()
         try:
             uses_memo = not self._in_message and (self._misses < MISSES or not self._misses % TRY_EVERY)
             is_free = self._current is None and self._writable is None and self._queue is NO_QUEUE and self.use is Use.ORDINARY
@@ -194,6 +202,9 @@ class HttpProtocol(asyncio.Protocol):
             elif isinstance(known, bytes):
                 self._misses = 0
                 self.door.answered["memo"] += 1
+                if self._timed_since:
+                    tally.latencies_s.append(perf_counter() - self._timed_since)
+                    self._timed_since = 0.0
                 self._due = known
                 self.door.at_end_of_turn(self._write_due)
             else:
@@ -476,6 +487,12 @@ class HttpProtocol(asyncio.Protocol):
         if done.excess_bytes:
             self._count_excess(-done.excess_bytes)
         self.door.answered["memo" if done.is_from_memo and done.way != "route" else done.way] += 1
+        if start[9:10] == b"5":
+            self.door.tally.errors += 1
+        if self._timed_since:
+            if not done.is_stream and (done.head.parameters is None or done.head.parameters.isdisjoint(WAITING)):
+                self.door.tally.latencies_s.append(perf_counter() - self._timed_since)
+            self._timed_since = 0.0
         if done.logged is not None:
             self.door.request_log.add(done.logged, start, self._client, done.trace)
         if done.step is not None:

@@ -49,7 +49,7 @@ FILTERED: Final = frozenset({
     "GET /v1/agent/services", "GET /v1/agent/checks", "GET /v1/console/now", "GET /v1/console/services", "GET /v1/console/nodes",
     "GET /v1/console/instances", "GET /v1/console/changes", "GET /v1/console/history", "GET /v1/console/impact", "GET /v1/console/locks",
     "GET /v1/console/find", "GET /v1/console/cluster", "GET /v1/console/coordinates", "GET /v1/console/watch", "GET /v1/console/rights",
-    "GET /v1/console/status", "GET /v1/internal/ui/services", "CatalogService/ListInventory",
+    "GET /v1/console/status", "GET /v1/console/traffic", "GET /v1/internal/ui/services", "CatalogService/ListInventory",
     "CatalogService/ListNodes", "CatalogService/ListServices", "CatalogService/ListServiceInstances", "CatalogService/ListNodeServices",
     "CatalogService/WatchServiceInstances", "CatalogStreamService/ListTopic",
     "CatalogService/ListChecks", "CatalogService/ListNodeCoordinates", "CatalogStreamService/Watch", "KeyValueService/ListKeyValues",

@@ -50,6 +50,7 @@ COUNTS: Final = {
     "GET /v1/console/history": (b'"passing":1',),
     "ConsoleService/GetServiceHistory": (b"passing: 1",),
     "GET /v1/console/status": (b'"pid":', b" free for "),
+    "GET /v1/console/traffic": (b'"steps":[',),
 }
 """These answers have no names of records, only numbers: of instances, of processes, of free bytes."""
 

@@ -163,6 +163,7 @@ async def test_now_has_the_cluster_in_a_line(world):
         "state": "passing",
         "can_lose": 0,
         "servers": 1,
+        "from_leader": True,
         "text": "There is one server. While it is down, nothing can be written.",
     }
     assert (found["node"], found["datacenter"], found["datacenters"]) == ("n1", "dc1", ["dc1", "dc2"])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.gateway.api.base.commands import CommandEndpoint, CommandT
@@ -16,6 +16,7 @@ from rostra.gateway.http.render import render_encoded
 from rostra.gateway.http.request import ReadOptions, Request, read_options
 from rostra.gateway.reads.reads import QuerySlots
 from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.traffic import Traffic
 from rostra.views.reader import Outcome
 
 
@@ -25,6 +26,7 @@ class Context(Struct, frozen=True):
     backends: Backends
     settings: GatewaySettings
     query_slots: QuerySlots
+    traffic: Traffic = field(default_factory=Traffic)
 
 
 class Subject:

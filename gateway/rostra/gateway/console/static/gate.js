@@ -66,6 +66,7 @@ export function tokenForm(entered, more) {
       h("button", { class: "primary" }, t("settings.use")),
       more,
     ),
+    h("p", { class: "quiet" }, t("settings.where")),
     h("p", { class: "quiet" }, t("settings.kept")),
   ];
 }

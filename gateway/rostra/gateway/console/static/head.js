@@ -4,7 +4,8 @@ import { explain, go } from "./app.js";
 import { h } from "./dom.js";
 import { needsLogin } from "./gate.js";
 import { forgetToken, isLoggedIn, loginButtons } from "./login.js";
-import { badge, hides, loadCluster, mark, nothingIn, SELF, tokenName } from "./parts.js";
+import { menu, submenu } from "./menu.js";
+import { badge, clusterWords, hides, loadCluster, mark, nothingIn, SELF, tokenName } from "./parts.js";
 import { readable } from "./rights.js";
 import { to, toHit, toSettings } from "./routes.js";
 import { agent, Failure, get, token, withQuery } from "./server.js";
@@ -13,54 +14,25 @@ import { t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
 
-const MENU = ["now", "services", "nodes", "changes", "cluster", "status", "members", "map", "keys", "locks", "access"];
-/** Pages that only some clusters have. @type {Record<string, boolean>} */
-const OFFERED = { access: agent.acl, members: agent.secure_cluster };
-/** What a page shows. The token must read something of every resource in one of the lists. @type {Record<string, string[][]>} */
-const NEEDS = {
-  now: [["node"], ["key"], ["operator"], ["agent"]],
-  services: [["service", "node"]],
-  nodes: [["node"]],
-  changes: [["node"], ["key"]],
-  cluster: [["node"], ["operator"], ["keyring"]],
-  status: [["agent"], ["operator"]],
-  members: [["acl"], ["keyring"]],
-  map: [["node"]],
-  keys: [["key"]],
-  locks: [["key"], ["session"]],
-};
-/** Where a page is in the menu, and its path if it has another name. @type {Record<string, string>} */
-const PLACES = { service: "services", instance: "services", node: "nodes" };
-/** @type {Record<string, string>} */
-const PATHS = { keys: "kv/", access: "acls/" };
 const MOST_CLOCK_S = 5;
 /** A token may expire or be deleted while a page is open. */
 const TOKEN_S = 60;
 
 /** @param {Page | null} page */
 export function head(page) {
-  const place = page && (PLACES[page.route.page] ?? page.route.page);
+  const place = page?.route.page;
   const isOutside = !!page && (place === "login" || needsLogin(page) || (!token.get() && readable(page) === undefined));
-  const links = MENU.filter((name) => OFFERED[name] ?? true).filter((name) => showsAnything(page, name)).map((name) =>
-    h("a", { key: name, href: to(PATHS[name] ?? name), "aria-current": place === name ? "page" : null }, t(`nav.${name}`))
-  );
-  return h(
+  const top = h(
     "header",
     { key: "head" },
     h("a", { class: "skip", href: "#main" }, t("nav.skip")),
     h("a", { class: "logo", href: to("now") }, "rostra"),
     datacenters(page),
-    !isOutside && [h("nav", { "aria-label": t("nav.menu") }, links), find(page)],
+    !isOutside && [menu(page), find(page)],
     h("a", { class: "settings", href: toSettings(), "aria-current": place === "settings" ? "page" : null }, t("nav.settings")),
     page && !isOutside && status(page),
   );
-}
-
-/** Whether the page of a menu entry has anything for this token. @param {Page | null} page @param {string} name */
-function showsAnything(page, name) {
-  const resources = page && readable(page);
-  if (!resources) return resources === null;
-  return NEEDS[name]?.some((all) => all.every((resource) => resources.includes(resource))) ?? true;
+  return [top, !isOutside && submenu(page)];
 }
 
 /** @param {Page | null} page */
@@ -79,7 +51,7 @@ function datacenters(page) {
 function status(page) {
   const { answer, failure } = loadCluster(page);
   const connection = page.failure ? badge("critical", t("live.off")) : h("span", null, t(page.paused ? "live.paused" : "live.live"));
-  const cluster = failure || page.failure ? { state: "unknown" } : answer;
+  const cluster = failure || page.failure ? { state: "unknown" } : (page.list === "cluster" && page.data) || answer;
   const ahead = clockDifference_s();
   return h(
     "p",
@@ -101,14 +73,6 @@ function tokenInUse(page) {
   const { answer, failure } = agent.acl ? page.load(SELF, { every_s: TOKEN_S }) : { answer: null, failure: null };
   const words = answer ? t("nav.token", { name: tokenName(answer) }) : failure?.status === 403 && t("nav.bad_token");
   return words && h("a", { class: "whose", href: toSettings() }, words);
-}
-
-/** @param {any} cluster */
-function clusterWords(cluster) {
-  if (cluster.state === "critical") return t(cluster.from_leader ? "cluster.too_few_well" : "cluster.no_leader");
-  if (cluster.state === "unknown") return t("cluster.unknown");
-  if (cluster.state === "warning" && (cluster.can_lose || !cluster.from_leader)) return t("cluster.not_well");
-  return cluster.can_lose ? t("cluster.may_lose", { count: cluster.can_lose }) : t("cluster.may_lose_none");
 }
 
 // --- find: typing does not wait for the page, so its state is here ---

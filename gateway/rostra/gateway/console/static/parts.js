@@ -196,6 +196,14 @@ const CLUSTER_S = 15;
 /** The state of the cluster, for the head and for pages. @param {Page} page */
 export const loadCluster = (page) => page.load(withQuery("/v1/console/cluster", { dc: page.route.dc }), { every_s: CLUSTER_S });
 
+/** The state of the cluster in a few words. @param {any} cluster */
+export function clusterWords(cluster) {
+  if (cluster.state === "critical") return t(cluster.from_leader ? "cluster.too_few_well" : "cluster.no_leader");
+  if (cluster.state === "unknown") return t("cluster.unknown");
+  if (cluster.state === "warning" && (cluster.can_lose || !cluster.from_leader)) return t("cluster.not_well");
+  return cluster.can_lose ? t("cluster.may_lose", { count: cluster.can_lose }) : t("cluster.may_lose_none");
+}
+
 export const SELF = "/v1/acl/token/self";
 
 /** What people call a token. @param {any} record */
@@ -206,6 +214,9 @@ const STATUS_S = 10;
 
 /** The verdicts about the node that serves the page. @param {Page} page */
 export const loadStatus = (page) => page.load(STATUS, { every_s: STATUS_S });
+
+/** The mark for each state of a process. @type {Record<string, string>} */
+export const PROCESS_MARKS = { running: "passing", waiting: "warning", stopped: "critical", down: "critical" };
 
 /** The title of a verdict. @param {{subject: string}} verdict */
 export const subjectOf = ({ subject }) => (hasWords(`status.${subject}`) ? t(`status.${subject}`) : subject);

@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { together, total } from "./health.js";
 import { toService } from "./routes.js";
 import { withQuery } from "./server.js";
-import { duration, moment, now } from "./times.js";
+import { clock, duration, moment, now } from "./times.js";
 import { t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
@@ -12,6 +12,7 @@ import { t } from "./words.js";
 
 const SPANS = /** @type {Record<string, number>} */ ({ "1h": 3_600_000, "6h": 21_600_000, "24h": 86_400_000 });
 const EVERY_S = 15;
+const SHORTEST_MS = 1000;
 const WIDTH = 1000;
 const HEIGHT = 24;
 /** What is wrong stays visible, however many are well. */
@@ -29,6 +30,7 @@ export function history(page, of, usual) {
   const chosen = page.route.query.get("last") ?? "";
   const last = chosen in SPANS ? chosen : usual;
   const { answer } = page.load(pathOf(page, of, last), { every_s: EVERY_S });
+  const span_ms = fitted([answer], SPANS[last]);
   const choice = (/** @type {string} */ span) =>
     h(
       "button",
@@ -39,42 +41,44 @@ export function history(page, of, usual) {
     "div",
     { class: "history" },
     h("span", { class: "choices", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map(choice)),
-    knownSince(answer, SPANS[last]),
-    strip(answer, SPANS[last]),
+    span_ms < SPANS[last] && h("span", { class: "quiet" }, t("history.from", { time: moment(now() - span_ms) })),
+    strip(answer, span_ms),
   );
 }
 
-/** The strips of several services on one axis of time. @param {Page} page @param {string[]} services @param {string} last */
+/** The strips of several services on one axis of time, with a heading. @param {Page} page @param {string[]} services @param {string} last */
 export function histories(page, services, last) {
   const paths = services.map((service) => pathOf(page, { service }, last));
   // A page may stay open for weeks, so it stops asking about a service that has left the list.
   for (const path of page.state.histories ?? []) if (!paths.includes(path)) page.forget(path);
   page.state.histories = paths;
   const answers = paths.map((path) => page.load(path, { every_s: EVERY_S }).answer);
-  const span_ms = SPANS[last];
-  return services.length > 0 && h(
-    "div",
-    { class: "strips" },
-    services.map((name, at) => [
-      h("a", { key: name, href: toService(name, { last }), "aria-label": `${name}: ${duration(span_ms)}` }, name),
-      strip(answers[at], span_ms),
-    ]),
+  const span_ms = fitted(answers, SPANS[last]);
+  const time = span_ms < SPANS["1h"] ? clock : moment;
+  return services.length > 0 && [
+    h("h2", null, t("now.hours", { time: duration(span_ms) })),
     h(
       "div",
-      { class: "axis quiet" },
-      h("span", null, moment(now() - span_ms)),
-      knownSince(answers[0], span_ms),
-      h("span", null, moment(now())),
+      { class: "strips" },
+      services.map((name, at) => [
+        h("a", { key: name, href: toService(name, { last }), "aria-label": `${name}: ${duration(span_ms)}` }, name),
+        strip(answers[at], span_ms),
+      ]),
+      h("div", { class: "axis quiet" }, h("span", null, time(now() - span_ms)), h("span", null, time(now()))),
     ),
+  ];
+}
+
+/** The span, without the time before the first known instance. @param {any[]} answers @param {number} span_ms */
+function fitted(answers, span_ms) {
+  const begins = answers.filter(Boolean).map(({ steps, reaches_ms }) =>
+    Math.max(reaches_ms, /** @type {Step[]} */ (steps).find((step) => total(step.instances))?.time_ms ?? 0)
   );
+  return begins.length ? Math.min(span_ms, Math.max(SHORTEST_MS, now() - Math.min(...begins))) : span_ms;
 }
 
 /** @param {Page} page @param {Record<string, string>} of @param {string} last */
 const pathOf = (page, of, last) => withQuery("/v1/console/history", { dc: page.route.dc, ...of, last });
-
-/** Says so if the server does not remember the whole span. @param {any} answer @param {number} span_ms */
-const knownSince = (answer, span_ms) =>
-  answer?.reaches_ms > now() - span_ms && h("span", { class: "quiet" }, t("history.from", { time: moment(answer.reaches_ms) }));
 
 /** @param {{steps: Step[], reaches_ms: number} | undefined} answer @param {number} span_ms */
 function strip(answer, span_ms) {

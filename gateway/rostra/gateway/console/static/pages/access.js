@@ -6,7 +6,7 @@ import { KINDS, listPath } from "../access_kinds.js";
 import { questions } from "../access_questions.js";
 import { change } from "../dialogs.js";
 import { h } from "../dom.js";
-import { copy, curl, filters, table } from "../parts.js";
+import { badge, copy, curl, filters, table } from "../parts.js";
 import { may, mayWrite } from "../rights.js";
 import { to } from "../routes.js";
 import { agent, withQuery } from "../server.js";
@@ -65,7 +65,7 @@ function records(page, kind, method) {
       more: mayWrite(page, "acl") && change(t(`access.new_${kind}`), () => go(to(`acls/${kind}/create`))),
     }),
     found.length
-      ? table(columns(kind), shown, (record) => record[KINDS[kind].id], { label: t(`access.${kind}`) })
+      ? table(columns(page, kind), shown, (record) => record[KINDS[kind].id], { label: t(`access.${kind}`) })
       : h("p", { class: "empty" }, t(text ? "access.no_match" : `access.none_${kind}`)),
     found.length > 0 &&
     h(
@@ -86,8 +86,8 @@ const steps = (page, before, total) => [
   before + WINDOW < total && h("button", { onclick: () => page.ask({ before: before + WINDOW }) }, t("list.next", { count: WINDOW })),
 ];
 
-/** @param {string} kind @returns {Column[]} */
-function columns(kind) {
+/** @param {Page} page @param {string} kind @returns {Column[]} */
+function columns(page, kind) {
   const { id, label } = KINDS[kind];
   const name = {
     title: t("access.name"),
@@ -99,7 +99,12 @@ function columns(kind) {
     narrow: false,
     cell: (/** @type {any} */ record) => record[field],
   });
-  const granted = { title: t("access.rights"), narrow: /** @type {const} */ ("under"), named: true, cell: rights };
+  const granted = {
+    title: t("access.rights"),
+    narrow: /** @type {const} */ ("under"),
+    named: true,
+    cell: (/** @type {any} */ record) => rights(page, record),
+  };
   const created = {
     title: t("access.created"),
     class: "number",
@@ -122,14 +127,23 @@ const ends = (
   { ExpirationTime },
 ) => (ExpirationTime ? h("time", { datetime: ExpirationTime }, exactly(Date.parse(ExpirationTime))) : h("span", { class: "quiet" }, "–"));
 
-/** What a token or role has, by name. @param {any} record */
-function rights(record) {
+/** What a token or role has, by name. @param {Page} page @param {any} record */
+function rights(page, record) {
   const names = ["Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"].flatMap((field) =>
     (record[field] ?? []).map((/** @type {any} */ each) => each.Name ?? each.ServiceName ?? each.NodeName ?? each.TemplateName)
   );
-  if (!names.length) return h("span", { class: "quiet" }, t("access.no_rights"));
+  if (!names.length) return withoutLinks(page, record);
   return [
     names.slice(0, SHOWN_RIGHTS).map((name) => h("span", { class: "tag" }, name)),
     names.length > SHOWN_RIGHTS && `+${names.length - SHOWN_RIGHTS}`,
   ];
+}
+
+/** An invitation is a token without policies, but it admits machines. @param {Page} page @param {any} record */
+function withoutLinks(page, { AccessorID }) {
+  const path = withQuery("/v1/acl/invitations", { dc: page.route.dc });
+  const invitations = agent.secure_cluster && AccessorID ? page.load(path).answer : [];
+  const found = invitations?.find((/** @type {any} */ { ID }) => ID === AccessorID);
+  if (!found) return h("span", { class: "quiet" }, t(invitations ? "access.no_rights" : "state.unknown"));
+  return found.Server ? badge("warning", t("access.admits_servers")) : t(found.Edge ? "access.admits_replicas" : "access.admits_clients");
 }

@@ -3,9 +3,10 @@
 import { explain } from "../app.js";
 import { h } from "../dom.js";
 import { badge, copy, curl, hides, loadStatus, mark, table } from "../parts.js";
+import { picture } from "../picture.js";
 import { may } from "../rights.js";
 import { agent, get } from "../server.js";
-import { since } from "../times.js";
+import { duration, since } from "../times.js";
 import { verdictTable } from "../verdicts.js";
 import { number, t } from "../words.js";
 
@@ -23,7 +24,7 @@ export default {
       h("p", { class: "verdict" }, mark(state), " ", t(verdict(page.data), { count: can_lose, needed, voters })),
       voters < expected_voters && h("p", null, t("cluster.too_few", { expected: expected_voters, voters })),
       reasons.length > 0 && h("ul", null, reasons.map((/** @type {string} */ reason) => h("li", null, reason))),
-      servers.length > 0 && logs(page),
+      servers.length > 0 && [picture(page), logs(page)],
       h(
         "ul",
         { class: "facts" },
@@ -77,7 +78,11 @@ function logs(page) {
       class: "number",
       cell: (
         /** @type {any} */ server,
-      ) => (server.leader ? "–" : server.last_contact_ms === null ? t("cluster.never") : `${server.last_contact_ms} ms`),
+      ) => (server.leader
+        ? "–"
+        : server.last_contact_ms === null
+        ? t("cluster.never")
+        : t("time.ago", { time: contact(server.last_contact_ms) })),
     },
     { title: t("cluster.stable"), class: "number", narrow: false, cell: (/** @type {any} */ server) => since(server.stable_since_ms) },
   ];
@@ -85,6 +90,9 @@ function logs(page) {
   const columns = [...always, ...(from_leader ? ofLeader : []), version];
   return table(columns, servers, (server) => server.id || server.name, { label: t("cluster.servers") });
 }
+
+/** @param {number} passed_ms */
+const contact = (passed_ms) => (passed_ms < 1000 ? `${Math.round(passed_ms)} ms` : duration(passed_ms));
 
 /** The last thousand entries and more: a log that is a hundred entries behind is seen to be. @param {any} server @param {any[]} servers */
 function progress({ last_index, behind, healthy }, servers) {

@@ -2,12 +2,13 @@
 
 import { h } from "../dom.js";
 import { total } from "../health.js";
-import { badge, begun, firstService, hides, loadStatus, mark, nothingIn, subjectOf, table } from "../parts.js";
+import { badge, begun, clusterWords, firstService, hides, loadStatus, mark, nothingIn, subjectOf, table } from "../parts.js";
 import { readable } from "../rights.js";
 import { to, toNode, toService } from "../routes.js";
 import { agent } from "../server.js";
 import { histories } from "../strip.js";
 import { duration, exactly, moment, now, start } from "../times.js";
+import { traffic } from "../traffic.js";
 import { hasWords, number, t } from "../words.js";
 import { line } from "./changes.js";
 
@@ -23,12 +24,13 @@ export default {
   heading,
   sums: ["service", "node"],
   view(page) {
-    const { services, nodes, changes, problems } = page.data;
+    const { services, changes, problems } = page.data;
     const [shown, count] = [problems.length + page.data.gone.length, page.data.problem_count + page.data.gone_count];
     const all = [...cluster(page.data), ...endings(page.data), ...verdicts(page), ...gone(page.data), ...problems];
     const rows = [...all.filter(({ state }) => state === "critical"), ...all.filter(({ state }) => state !== "critical")];
     const note = unlisted(page.data);
     return [
+      h("div", { key: "tiles", class: "tiles" }, counts("services", page.data), counts("nodes", page.data), servers(page.data.cluster)),
       !total(services) && (readsOnlyKeys(page) ? h("p", null, h("a", { href: to("kv/") }, t("now.to_keys"))) : firstService(page.data)),
       rows.length > 0 &&
       table(COLUMNS, begun(page, rows), (row) => JSON.stringify([row.service, row.node, row.certificate, row.subject]), {
@@ -36,7 +38,7 @@ export default {
       }),
       count > shown && h("p", { class: "foot" }, t("now.more", { shown, count })),
       note && h("p", { class: "foot" }, note),
-      h("p", { class: "facts" }, counts("services", services), counts("nodes", nodes)),
+      traffic(page),
       lastHours(page, rows),
       h("h2", null, t("now.changes")),
       changes.length
@@ -55,7 +57,7 @@ function lastHours(page, problems) {
   const names = [...new Set([...problems.map((row) => row.service), ...problems.flatMap((row) => row.reduced_services)])].filter(Boolean);
   const strips = histories(page, names.slice(0, MOST_STRIPS), "6h");
   const more = names.length > MOST_STRIPS && h("p", { class: "foot" }, t("now.more_hours"));
-  return h("div", { key: "hours" }, strips && [h("h2", null, t("now.hours")), strips, more]);
+  return h("div", { key: "hours" }, strips && [strips, more]);
 }
 
 /** The whole in a sentence. @param {Page} page */
@@ -165,13 +167,24 @@ function effects({ state, lost_services, reduced_services, reduced_count }) {
   ];
 }
 
-/** How many are in which state, with the way to them. @param {"services" | "nodes"} list @param {import("../health.js").Counts} counts */
-function counts(list, counts) {
-  if (!total(counts)) return null;
+/** A tile: how many are in which state, with the way to them. @param {"services" | "nodes"} list @param {any} data */
+function counts(list, data) {
+  const counts = /** @type {import("../health.js").Counts} */ (data[list]);
+  const isHidden = hides(data, "node") || (list === "services" && hides(data, "service"));
+  if (!total(counts) && isHidden) return tile(t(`nav.${list}`), badge("unknown"));
   const states = /** @type {const} */ (["critical", "warning", "maintenance", "passing"]).filter((state) => counts[state]);
   const links = states.map((state) => {
     const label = `${number(counts[state])} ${t(`state.${state}`)}`;
-    return [" ", h("a", { class: `state ${state}`, href: to(list, { state }) }, mark(state), ` ${label}`)];
+    return h("a", { class: `state ${state}`, href: to(list, { state }) }, mark(state), ` ${label}`);
   });
-  return h("span", null, h("a", { href: to(list) }, t(`now.${list}`, { count: total(counts) })), ":", links);
+  return tile(h("a", { href: to(list) }, t(`now.${list}`, { count: total(counts) })), links);
 }
+
+/** A tile: how many servers there are, and how many failures they tolerate. @param {any} cluster */
+function servers({ state, servers: count, can_lose, from_leader }) {
+  const title = from_leader ? t("now.servers", { count }) : t("cluster.servers");
+  return tile(h("a", { href: to("cluster") }, title), h("span", null, mark(state), " ", clusterWords({ state, can_lose, from_leader })));
+}
+
+/** @param {import("../dom.js").Child} figure @param {import("../dom.js").Child} details */
+const tile = (figure, details) => h("div", { class: "tile" }, h("b", { class: "figure" }, figure), h("div", { class: "details" }, details));

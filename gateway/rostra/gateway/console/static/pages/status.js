@@ -1,7 +1,7 @@
 // The verdicts of `rostra status`: whether the node that serves the page is well, and if not, what to do.
 
 import { h } from "../dom.js";
-import { badge, copy, curl, loadStatus, mark, STATUS, table, withoutToken } from "../parts.js";
+import { badge, copy, curl, loadStatus, mark, PROCESS_MARKS, STATUS, table, withoutToken } from "../parts.js";
 import { agent } from "../server.js";
 import { verdictTable } from "../verdicts.js";
 import { t } from "../words.js";
@@ -34,12 +34,9 @@ function columns(processes) {
 /** @type {import("../parts.js").Column} */
 const HOST = { title: t("status.host"), narrow: "under", cell: ({ host }) => host };
 
-/** @type {Record<string, string>} */
-const MARKS = { running: "passing", waiting: "warning", stopped: "critical", down: "critical" };
-
 /** @type {import("../parts.js").Column[]} */
 const SERVICES = [
-  { title: t("services.state"), class: "tight", cell: ({ state }) => badge(MARKS[state] ?? "unknown", t(`process.${state}`)) },
+  { title: t("services.state"), class: "tight", cell: ({ state }) => badge(PROCESS_MARKS[state] ?? "unknown", t(`process.${state}`)) },
   { title: t("status.roles"), class: "name", cell: ({ roles }) => roles.join(", ") },
   { title: t("cluster.version"), named: true, cell: ({ version }) => version },
   { title: "PID", class: "number", narrow: false, cell: ({ pid }) => pid ? String(pid) : "" },

@@ -26,7 +26,7 @@ function view(page, nodes) {
   const found = nodes.filter((node) => `${node.Node} ${node.Address} ${node.State} ${node.InvitationID}`.toLowerCase().includes(text));
   found.sort((one, other) => rank(one) - rank(other));
   return [
-    filters(page, { search: t("machines.search"), more: inviteButton(page) }),
+    h("div", { class: "apart" }, filters(page, { search: t("machines.search") }), inviteButton(page)),
     found.length
       ? pagedTable(page, columns(page, found), found, { label: t("nav.members"), parameter: "before", keyOf: ({ Node }) => Node })
       : h("p", { class: "quiet" }, t("machines.no_match")),

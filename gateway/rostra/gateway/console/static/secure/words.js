@@ -13,7 +13,7 @@ addWords({
   "secure.needs": ["This needs a token with {resource}:read.", "需要具有 {resource}:read 权限的令牌。"],
   "secure.unknown": ["The present state is unknown.", "当前状态未知。"],
 
-  "machines.search": ["Name, address or invitation", "名称、地址或邀请"],
+  "machines.search": ["Filter by name, address or invitation", "按名称、地址或邀请筛选"],
   "machines.no_match": ["No member matches.", "没有匹配的成员。"],
   "machines.node": ["Node", "节点"],
   "machines.type": ["Type", "类型"],

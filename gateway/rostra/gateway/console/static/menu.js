@@ -1,0 +1,67 @@
+// The six tabs, and the pages of each.
+
+import { h } from "./dom.js";
+import { readable } from "./rights.js";
+import { to } from "./routes.js";
+import { agent } from "./server.js";
+import { t } from "./words.js";
+
+/** @typedef {import("./app.js").Page} Page */
+
+/** A tab leads to the first of its pages that has anything for the token. @type {Record<string, string[]>} */
+const TABS = {
+  now: ["now", "changes"],
+  services: ["services"],
+  nodes: ["nodes", "map", ...(agent.secure_cluster ? ["members"] : [])],
+  keys: ["keys", "locks"],
+  cluster: ["cluster", "status"],
+  access: ["access"],
+};
+/** What a page shows. The token must read something of every resource in one of the lists. @type {Record<string, string[][]>} */
+const NEEDS = {
+  now: [["node"], ["key"], ["operator"], ["agent"]],
+  services: [["service", "node"]],
+  nodes: [["node"]],
+  changes: [["node"], ["key"]],
+  cluster: [["node"], ["operator"], ["keyring"]],
+  status: [["agent"], ["operator"]],
+  members: [["acl"], ["keyring"]],
+  map: [["node"]],
+  keys: [["key"]],
+  locks: [["key"], ["session"]],
+};
+/** The list that a page of details belongs to. @type {Record<string, string>} */
+const PLACES = { service: "services", instance: "services", query: "services", node: "nodes" };
+/** Paths that differ from the name of their page. @type {Record<string, string>} */
+const PATHS = { keys: "kv/", access: "acls/" };
+
+/** @param {Page | null} page */
+const placeOf = (page) => (page ? PLACES[page.route.page] ?? page.route.page : "");
+
+/** Those of the pages that have anything for this token. @param {Page | null} page @param {string[]} names */
+function offered(page, names) {
+  const resources = page && readable(page);
+  if (!resources) return resources === null ? names : [];
+  return names.filter((name) => NEEDS[name]?.some((all) => all.every((resource) => resources.includes(resource))) ?? true);
+}
+
+/** @param {string} name @param {string} words @param {boolean} isCurrent */
+const link = (name, words, isCurrent) => h("a", { key: name, href: to(PATHS[name] ?? name), "aria-current": isCurrent && "page" }, words);
+
+/** @param {Page | null} page */
+export function menu(page) {
+  const links = Object.entries(TABS).map(([tab, names]) => {
+    const [first] = offered(page, names);
+    return first && link(first, t(`nav.${tab}`), names.includes(placeOf(page)));
+  });
+  return h("nav", { "aria-label": t("nav.menu") }, links);
+}
+
+/** The pages of the open tab; false if it has only one. @param {Page | null} page */
+export function submenu(page) {
+  const place = placeOf(page);
+  const [tab, names] = Object.entries(TABS).find(([, names]) => names.includes(place)) ?? ["", []];
+  const links = offered(page, names).map((name) => link(name, t(name === tab ? `nav.first_${name}` : `nav.${name}`), name === place));
+  return links.length > 1 &&
+    h("nav", { key: "submenu", class: "tabs submenu", "aria-label": t("nav.pages", { tab: t(`nav.${tab}`) }) }, links);
+}

@@ -1,0 +1,160 @@
+// The cluster as a picture: the leader, its followers with their lag, and the roles of each. It is made of lists, so it reads as text too.
+
+import { h } from "./dom.js";
+import { badge, loadStatus, mark, PROCESS_MARKS } from "./parts.js";
+import { agent } from "./server.js";
+import { ago } from "./times.js";
+import { addWords, t } from "./words.js";
+
+/** @typedef {import("./dom.js").Child} Child */
+/** @typedef {{name: string, state: string, place?: string}} Role */
+
+addWords({
+  "picture.label": ["Picture of the cluster", "集群示意图"],
+  "picture.led": ["{leader} is the leader.", "{leader} 是 leader。"],
+  "picture.no_leader": ["No leader", "没有 leader"],
+  "picture.unknown_leader": ["Leader unknown", "leader 未知"],
+  "picture.not_well": ["Not well: {names}.", "异常：{names}。"],
+  "picture.legend": [
+    "A question mark means unknown. Only a node's own console knows that its DNS, gateway and local run.",
+    "问号表示未知。只有节点自己的控制台才知道它的 DNS、gateway 和 local 是否在运行。",
+  ],
+  "picture.follower": ["follower", "follower"],
+  "picture.here": ["this agent", "本代理"],
+  "picture.lag": ["lag: {count} {count|entry|entries}", "落后 {count} 条"],
+  "picture.lag_unknown": ["lag unknown", "落后量未知"],
+  "picture.others": ["Served by these servers", "由这些服务器提供服务"],
+  "picture.roles": ["Roles of {name}", "{name} 的角色"],
+  "picture.more": ["and {count} more", "另有 {count} 个"],
+  "picture.absent": ["not run", "未运行"],
+});
+
+const ROLES = ["gossip", "consensus", "catalog", "dns", "gateway", "local"];
+const MOST_REPLICAS = 12;
+
+/** @param {import("./app.js").Page} page */
+export function picture(page) {
+  /** @type {{servers: any[], state: string}} */
+  const { servers, state } = page.data;
+  const status = page.route.dc === agent.datacenter ? loadStatus(page) : null;
+  const own = status?.failure ? null : status?.answer;
+  const leader = servers.find((server) => server.leader);
+  const unled = t(state === "critical" ? "picture.no_leader" : "picture.unknown_leader");
+  const ill = servers.filter((server) => server.reason).map((server) => server.name);
+  const followers = servers.filter((server) => !server.leader).toSorted((one, other) => one.name.localeCompare(other.name));
+  const others = [!!status && !servers.some(({ name }) => name === agent.node) && ownCard(own), ...replicaCards(own)].filter(Boolean);
+  return h(
+    "figure",
+    { key: "picture", class: "picture", "aria-label": t("picture.label") },
+    h(
+      "div",
+      { class: "top" },
+      leader ? serverCard(leader, own) : h("div", { class: "card vacant" }, badge(state === "critical" ? state : "unknown", unled)),
+    ),
+    followers.length > 0 &&
+      h("ul", { class: "followers" }, followers.map((server) => h("li", { key: server.name }, lag(server), serverCard(server, own)))),
+    others.length > 0 &&
+      h("div", { class: "served" }, h("p", { class: "quiet" }, t("picture.others")), h("div", { class: "cards" }, others)),
+    h(
+      "figcaption",
+      { class: "quiet" },
+      h(
+        "span",
+        { role: "status" },
+        leader ? t("picture.led", { leader: leader.name }) : `${unled}.`,
+        ill.length > 0 && ` ${t("picture.not_well", { names: ill.join(", ") })}`,
+      ),
+      ` ${t("picture.legend")}`,
+    ),
+  );
+}
+
+/** @param {any} server */
+const stateOf = ({ reason, healthy }) => (reason ? "critical" : healthy ? "passing" : "unknown");
+
+/** The line from the leader. The position of a server that gossip has lost is an old one. @param {any} server */
+function lag(server) {
+  const isKnown = server.last_index > 0 && server.serf_status === "alive";
+  const words = isKnown ? t("picture.lag", { count: server.behind }) : t("picture.lag_unknown");
+  return h("div", { class: `wire ${stateOf(server)}` }, h("span", null, words));
+}
+
+/** @param {any} server @param {any} own The status of the node that serves the page. */
+function serverCard(server, own) {
+  const state = stateOf(server);
+  const isHere = own?.node === server.name;
+  const part = server.leader ? t("cluster.leader") : !server.voter ? t("cluster.no_voter") : server.healthy && t("picture.follower");
+  const reported = ROLES.map((name) => ({ name, state: server.roles?.[name]?.state ?? "unknown", place: server.roles?.[name]?.host }));
+  return card(server.name, server.leader ? `${state} leader` : state, [part, isHere && t("picture.here")], [
+    h(
+      "p",
+      null,
+      badge(state, server.reason || (server.healthy ? t("cluster.well") : undefined)),
+      " ",
+      h("span", { class: "quiet" }, server.address),
+    ),
+    roleList(server.name, isHere && own.services.length ? ownRoles(own.services) : reported),
+  ]);
+}
+
+/** The client agent or replica that serves the page. @param {any} own */
+function ownCard(own) {
+  const processes = /** @type {any[]} */ (own?.services ?? []);
+  const states = processes.map(({ state }) => PROCESS_MARKS[state] ?? "unknown");
+  const state = ["critical", "warning", "unknown"].find((each) => states.includes(each)) ?? states[0] ?? "unknown";
+  const roles = ownRoles(processes).filter((role) => role.state !== "absent");
+  return card(agent.node, state, [t("picture.here")], roles.length ? roleList(agent.node, roles) : h("p", null, badge("unknown")));
+}
+
+/** A role is listed once for each process that has it. @param {any[]} processes @returns {Role[]} */
+function ownRoles(processes) {
+  const isSpread = new Set(processes.map(({ host }) => host).filter(Boolean)).size > 1;
+  const place = (/** @type {any} */ { host, pid }) =>
+    [isSpread && host, processes.length > 1 && pid && `PID ${pid}`].filter(Boolean).join(" ");
+  return ROLES.flatMap((name) => {
+    const found = processes.filter(({ roles }) => roles.includes(name));
+    return found.length ? found.map((each) => ({ name, state: each.state, place: place(each) })) : [{ name, state: "absent", place: "" }];
+  });
+}
+
+/** Only a secure cluster has records of its replicas. A silent one may have been scaled away. @param {any} own @returns {Child[]} */
+function replicaCards(own) {
+  if (!agent.secure_cluster || own === undefined) return [];
+  if (!own?.replicas) return [h("div", { key: "replicas", class: "card unknown" }, badge("unknown", t("replicas.unknown")))];
+  const found = /** @type {any[]} */ (own.replicas).filter(({ name }) => name !== agent.node);
+  const cards = found.slice(0, MOST_REPLICAS).map(({ name, address, state, reported_ms }) => {
+    const shown = state === "reporting" ? "passing" : "none";
+    return card(name, shown, [t("replicas.name")], [
+      h("p", null, badge(shown, t(`replicas.${state === "reporting" ? state : "silent"}`)), " ", h("span", { class: "quiet" }, address)),
+      h("p", { class: "quiet" }, `${t("replicas.report")}: `, ago(reported_ms)),
+    ]);
+  });
+  return [...cards, found.length > MOST_REPLICAS && h("p", null, t("picture.more", { count: found.length - MOST_REPLICAS }))];
+}
+
+/** @param {string} name @param {string} kind @param {(string | false)[]} tags @param {Child} content */
+const card = (name, kind, tags, content) =>
+  h(
+    "div",
+    { key: name, class: `card ${kind}`, role: "group", "aria-label": name },
+    h("p", { class: "title" }, h("b", null, name), tags.map((tag) => tag && [" ", h("span", { class: "tag" }, tag)])),
+    content,
+  );
+
+/** @param {string} name @param {Role[]} roles */
+function roleList(name, roles) {
+  const item = (/** @type {Role} */ { name, state, place }) => {
+    const shown = state === "absent" ? "none" : PROCESS_MARKS[state] ?? "unknown";
+    const words = t(state === "absent" ? "picture.absent" : `process.${state}`);
+    const isPlain = ["passing", "unknown"].includes(shown);
+    return h(
+      "li",
+      { class: shown, title: words },
+      mark(shown),
+      ` ${name === "dns" ? "DNS" : name} `,
+      h("small", { class: isPlain ? "unseen" : null }, words),
+      place && h("small", null, ` ${place}`),
+    );
+  };
+  return h("ul", { class: "roles", "aria-label": t("picture.roles", { name }) }, roles.map(item));
+}

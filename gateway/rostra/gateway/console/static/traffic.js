@@ -1,0 +1,73 @@
+// Small charts of the HTTP requests of the agent that serves the page: their rate, errors and latency.
+
+import { h } from "./dom.js";
+import { agent } from "./server.js";
+import { duration } from "./times.js";
+import { number, t } from "./words.js";
+
+/** @typedef {{requests: number, errors: number, median_ms: number | null, p95_ms: number | null}} Step */
+
+const EVERY_S = 5;
+const WIDTH = 300;
+const HEIGHT = 48;
+/** Room for the stroke at the top and the bottom. */
+const MARGIN = 2;
+
+/** @param {import("./app.js").Page} page */
+export function traffic(page) {
+  if (page.route.dc !== agent.datacenter) return null;
+  const { answer, failure } = page.load("/v1/console/traffic", { every_s: EVERY_S });
+  const lack = failure ? "traffic.unknown" : answer && !answer.steps ? "traffic.hidden" : !answer?.steps.length && "traffic.soon";
+  return h(
+    "section",
+    { key: "traffic" },
+    h("h2", null, t("traffic.title", { node: agent.node })),
+    lack ? h("p", { class: "quiet" }, t(lack)) : charts(answer),
+  );
+}
+
+/** @param {{steps: Step[], step_ms: number}} answer */
+function charts({ steps, step_ms }) {
+  const span = duration(steps.length * step_ms);
+  const rates = (/** @type {"requests" | "errors"} */ name) => steps.map((step) => (step[name] * 1000) / step_ms);
+  const rate = (/** @type {number} */ value) => t("traffic.rate", { rate: rounded(value) });
+  const time = (/** @type {number} */ value) => `${number(rounded(value))} ms`;
+  return h(
+    "div",
+    { class: "tiles charts" },
+    chart("requests", rates("requests"), rate, span),
+    chart("errors", rates("errors"), rate, span),
+    chart("latency", steps.map((step) => step.p95_ms), time, span),
+  );
+}
+
+/** @param {number} value */
+const rounded = (value) => Number(value.toPrecision(3));
+
+/** The values fill the whole width. Null is not known, and leaves a gap. @param {string} name @param {(number | null)[]} values @param {(value: number) => string} said @param {string} span */
+function chart(name, values, said, span) {
+  const known = values.filter((value) => value !== null);
+  const [most, last] = [Math.max(0, ...known), values.at(-1) ?? null];
+  const width = WIDTH / values.length;
+  const y = (/** @type {number} */ value) => (HEIGHT - MARGIN - (most && value / most) * (HEIGHT - 2 * MARGIN)).toFixed(1);
+  const x = (/** @type {number} */ at) => (at * width).toFixed(1);
+  const line = values.map((value, at) =>
+    value === null ? "" : `${(values[at - 1] ?? null) === null ? `M${x(at)} ` : "V"}${y(value)}H${x(at + 1)}`
+  );
+  const area = values.map((value, at) => (value ? `M${x(at)} ${HEIGHT}V${y(value)}H${x(at + 1)}V${HEIGHT}Z` : ""));
+  const range = known.length ? t("traffic.range", { span, most: said(most) }) : t("traffic.no_range", { span });
+  const title = t(`traffic.${name}`);
+  return h(
+    "div",
+    { class: `tile chart ${most ? name : "flat"}` },
+    h("span", { class: "quiet" }, title),
+    h("b", { class: "figure" }, last === null ? t("traffic.unmeasured") : said(last)),
+    h(
+      "svg",
+      { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${range}` },
+      h("path", { class: "area", d: area.join("") }),
+      h("path", { class: "line", d: line.join("") }),
+    ),
+    h("small", { class: "quiet", "aria-hidden": "true" }, range),
+  );
+}

@@ -1,0 +1,54 @@
+"""The figures behind the charts of the web console."""
+
+from rostra.gateway.traffic import SAMPLES, STEP_S, STEPS, Step, Traffic
+from tests.support.waiting import until
+
+
+class Clock:
+    now = 1000.0
+
+    def __call__(self):
+        return self.now
+
+
+def test_steps_cover_the_time_that_is_known_and_a_quiet_one_has_no_latency():
+    traffic = Traffic(clock := Clock())
+    traffic.tally.errors, traffic.tally.latencies_s = 2, [number / 1000 for number in range(40, 0, -1)]
+    traffic.report(40)
+    traffic.report(3)
+    assert traffic.steps() == []
+    clock.now += 2 * STEP_S
+    assert traffic.steps() == [Step(43, 2, 21.0, 39.0), Step(0, 0, None, None)]
+
+
+def test_old_steps_are_dropped_and_a_busy_gateway_times_few_requests():
+    traffic = Traffic(clock := Clock())
+    for number in range(3 * STEPS):
+        traffic.report(1000 * SAMPLES + number)
+        clock.now += STEP_S
+    assert [step.requests - 1000 * SAMPLES for step in traffic.steps()] == list(range(2 * STEPS, 3 * STEPS))
+    assert len(traffic._steps) <= STEPS + 1
+    assert traffic.tally.stride > 1000
+    traffic.report(0)
+    assert traffic.tally.stride == 1
+
+
+async def test_errors_are_counted_and_blocking_queries_are_not_timed(world, monkeypatch):
+    door = world.role.door
+    monkeypatch.setattr(door, "_count", lambda: None)
+    index = (await world.get("/v1/catalog/nodes")).index
+    connection = await world.connect()
+    connection.send("GET", f"/v1/catalog/nodes?index={index}")
+    await until(lambda: world.blocked == 1)
+    world.hub.register("n2", "web")
+    await connection.receive()
+    assert (await world.get("/v1/kv/missing")).status == 404
+    monkeypatch.setattr(world.keys, "list", None)
+    assert (await world.get("/v1/kv/?keys&limit=1")).status == 500
+    assert (len(door.tally.latencies_s), door.tally.errors) == (3, 1)
+
+    type(door)._count(door)
+    door.traffic._began -= STEP_S
+    steps = (await world.get("/v1/console/traffic")).json["steps"]
+    assert [(step["requests"], step["errors"], step["p95_ms"] > 0) for step in steps if step["requests"]] == [(4, 1, True)]
+    assert (await world.get("/v1/console/traffic?dc=dc2")).status == 400
