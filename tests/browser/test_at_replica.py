@@ -23,3 +23,6 @@ def test_a_replica_offers_only_what_it_can_do(tabs, tmp_path):
             visitor.open("dc1/services/consul")
             expect(visitor.page.locator("details.dns")).to_contain_text("SRV 1")
             expect(visitor.page.get_by_role("button", name="Copy as")).to_have_text(["Copy as curl"])
+            visitor.open("dc1/cluster")
+            own = visitor.page.get_by_role("figure").get_by_role("group", name="edge")
+            expect(own.get_by_role("listitem")).to_have_text(["gateway running"])

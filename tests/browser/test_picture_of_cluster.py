@@ -1,0 +1,58 @@
+"""The picture on Cluster, at a client of ``rostra up -servers 3 -clients 2``."""
+
+import re
+import signal
+
+import pytest
+from playwright.sync_api import expect
+
+from rostra.cli.main import main
+from tests.support.ports import Ports
+from tests.support.pressure import stretched
+
+from ..process.harness.program import prepared_rostra
+from ..process.harness.running import Running
+from .conftest import UP_HOST, visiting
+
+SOON_S = 60.0
+QUICK = '-hcl=gossip_lan { probe_interval = "300ms", probe_timeout = "100ms" }'
+
+
+@pytest.fixture
+def ports(tmp_path):
+    ports = Ports.free()
+    starter = Running(prepared_rostra(), tmp_path, ["up", "-servers=3", "-clients=2", QUICK, *ports.flags()])
+    try:
+        starter.wait_for_line("the cluster is ready", SOON_S)
+        yield ports
+        starter.send(signal.SIGINT)
+        starter.wait(SOON_S)
+    finally:
+        starter.kill()
+
+
+def test_the_picture_follows_the_death_of_the_leader_without_a_reload(tabs, ports):
+    soon = {"timeout": stretched(SOON_S) * 1000}
+    with visiting(tabs, f"{UP_HOST}:{ports.http}") as visitor:
+        visitor.open("dc1/cluster")
+        page, loads = visitor.page, []
+        page.on("load", loads.append)
+        picture = page.get_by_role("figure", name="Picture of the cluster")
+        expect(page.locator("header")).to_contain_text("tolerates 1 failure", **soon)
+        expect(picture.get_by_text(re.compile(r"lag: \d"))).to_have_count(2, **soon)
+        leader = picture.locator(".leader").get_attribute("aria-label")
+        old = picture.get_by_role("group", name=leader)
+        expect(old.locator(".roles li.passing")).to_contain_text(["gossip", "consensus", "catalog"])
+        expect(old.locator(".roles li.unknown")).to_contain_text(["DNS", "gateway", "local"])
+        expect(picture.get_by_role("group", name="client-1").locator(".roles li.passing")).to_have_count(4)
+        visitor.check_accessibility()
+
+        visitor.allow("status of 50[03]")
+        assert main(["up", f"-kill={leader}", *ports.flags("http")]) == 0
+        expect(picture.get_by_role("status")).to_have_text(re.compile(rf"^(?!{leader})\S+ is the leader\. Not well: {leader}\.$"), **soon)
+        expect(old.locator(".roles li.critical")).to_have_text(re.compile("gossip down"), **soon)
+        expect(old.locator(".passing")).to_have_count(0)
+        expect(picture.get_by_text("lag unknown")).to_have_count(1, **soon)
+        expect(page.locator("header")).to_contain_text("tolerates no failure", **soon)
+        visitor.check_accessibility()
+        assert loads == []
