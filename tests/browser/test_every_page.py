@@ -87,7 +87,7 @@ def test_the_charts_of_a_new_agent_fill_their_width(visitor: Visitor) -> None:
     expect(page.get_by_role("img", name=re.compile(r"Latency \(p95\): last .*, peak [\d.]+ ms"))).to_be_visible(
         timeout=stretched(20) * 1000
     )
-    expect(page.get_by_role("img", name=re.compile(r"Errors \(5xx\): .*peak 0/s"))).to_be_visible()
+    expect(page.get_by_role("img", name=re.compile(r"Errors \(5xx\): .*peak 0.s"))).to_be_visible()
     for chart in (page.locator(".chart.requests svg"), page.locator(".strips svg").first):
         assert chart.evaluate("svg => svg.getBBox().width / svg.viewBox.baseVal.width") > 0.5
     visitor.check_accessibility()

@@ -2,6 +2,7 @@
 
 import re
 import signal
+import tempfile
 
 import pytest
 from playwright.sync_api import expect
@@ -21,7 +22,9 @@ QUICK = '-hcl=gossip_lan { probe_interval = "300ms", probe_timeout = "100ms" }'
 @pytest.fixture
 def ports(tmp_path):
     ports = Ports.free()
-    starter = Running(prepared_rostra(), tmp_path, ["up", "-servers=3", "-clients=2", QUICK, *ports.flags()])
+    data = tempfile.TemporaryDirectory()  # the path of tmp_path is too long for the sockets
+    flags = ["-servers=3", "-clients=2", f"-data-dir={data.name}", QUICK, *ports.flags()]
+    starter = Running(prepared_rostra(), tmp_path, ["up", *flags])
     try:
         starter.wait_for_line("the cluster is ready", SOON_S)
         yield ports
@@ -29,6 +32,7 @@ def ports(tmp_path):
         starter.wait(SOON_S)
     finally:
         starter.kill()
+        data.cleanup()
 
 
 def test_the_picture_follows_the_death_of_the_leader_without_a_reload(tabs, ports):

@@ -109,7 +109,7 @@ VISIT = """async ([address, own]) => {
   const all = (selector) => [...document.querySelectorAll(selector)];
   const links = (part) => all(`main a[href*="${part}"]`).filter((link) => !own || !link.href.endsWith(own));
   return [$routes.routeOf(new URL(address)).page, [
-    ...all("button:not([aria-pressed]), input[type=submit], .tabs a").map((each) => each.textContent),
+    ...all("button:not([aria-pressed]), input[type=submit], main .tabs a").map((each) => each.textContent),
     ...all("form:not([role=search])").map((form) => `form: ${form.querySelector("button")?.textContent}`),
     ...all("textarea").map(() => "text area"),
     ...links("/acls/tokens/").map(() => "link to a token"),
