@@ -55,13 +55,14 @@ function logs(page) {
   const always = [
     {
       title: t("cluster.server"),
+      class: "server",
       cell: (
         /** @type {any} */ server,
       ) => [h("b", null, server.name), server.leader && ` ${t("cluster.leader")}`, !server.voter && ` ${t("cluster.no_voter")}`],
     },
     {
       title: t("services.state"),
-      class: "tight",
+      class: "wraps",
       cell: (/** @type {any} */ server) =>
         server.reason ? badge("critical", server.reason) : server.healthy ? badge("passing", t("cluster.well")) : badge("unknown"),
     },
