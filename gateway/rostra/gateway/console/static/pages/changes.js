@@ -37,10 +37,15 @@ export default {
   },
 };
 
+/** The span that the page asks for; NaN if it has another unit. @param {import("../routes.js").Route} route */
+function spanOf(route) {
+  const [, count, unit] = /^(\d+)([mh])$/.exec(route.query.get("last") ?? SPANS[1]) ?? [];
+  return Number(count) * (unit === "h" ? 3_600_000 : 60_000);
+}
+
 /** That nothing changed, as far back as the server remembers. @param {Page} page */
 function none({ data: { now_ms, reaches_ms }, route }) {
-  const [, count, unit] = /^(\d+)([mh])$/.exec(route.query.get("last") ?? SPANS[1]) ?? [];
-  const remembersAll = reaches_ms <= now_ms - Number(count) * (unit === "h" ? 3_600_000 : 60_000);
+  const remembersAll = reaches_ms <= now_ms - spanOf(route);
   return remembersAll ? t("changes.none") : t("changes.none_since", { time: clock(reaches_ms) });
 }
 
@@ -73,9 +78,11 @@ function fields(page) {
   );
 }
 
-/** How many changes there were in each part of the time. @param {Page} page */
+/** How many changes there were in each part of the time that the server remembers. @param {Page} page */
 function bars(page) {
-  const steps = page.data.per_step;
+  const { per_step, now_ms, reaches_ms } = page.data;
+  const known = Math.ceil((per_step.length * (now_ms - reaches_ms)) / spanOf(page.route)) + 1;
+  const steps = known > 0 ? per_step.slice(-known) : per_step;
   const most = Math.max(1, ...steps);
   const total = steps.reduce((/** @type {number} */ sum, /** @type {number} */ count) => sum + count, 0);
   const shapes = steps.map((/** @type {number} */ count, /** @type {number} */ at) => {
@@ -85,7 +92,7 @@ function bars(page) {
   const label = t("changes.bars", { count: total, most });
   return h(
     "svg",
-    { class: "bars", viewBox: "0 0 600 30", preserveAspectRatio: "none", role: "img", "aria-label": label },
+    { class: "bars", viewBox: `0 0 ${steps.length * 10} 30`, preserveAspectRatio: "none", role: "img", "aria-label": label },
     h("title", null, label),
     shapes,
   );
