@@ -33,12 +33,13 @@ SETTLE_MS = 1500
 """For answers that a page asks for later, such as the history of a service."""
 SIZE = {"width": 1200, "height": 720}
 PAGES = {
-    "now": "dc1/now",
     "service": "dc1/services/web",
     "changes": "dc1/changes?last=24h",
     "cluster": "dc1/cluster",
     "status": "dc1/status",
+    "now": "dc1/now",
 }
+"""The overview comes last, when its charts have something to show."""
 TOKENS = {"on call": "11111111-1111-1111-1111-111111111111", "deployments": "22222222-2222-2222-2222-222222222222"}
 """The secrets of the token that looks at the pages, and of the one that registers."""
 ROOT_TOKEN = "33333333-3333-3333-3333-333333333333"
