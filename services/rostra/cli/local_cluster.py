@@ -23,6 +23,8 @@ from rostra.cli.process_group import ProcessGroup
 from rostra.common.telemetry.logs import never_waiting
 from rostra.errors import BadRequest, Unavailable
 
+LONGEST_TEMPORARY: Final = 64
+"""Bytes of ``TMPDIR`` that leave room for the folder of a node, and for the paths of the sockets in it."""
 MOST_SERVERS: Final = 7
 MOST_CLIENTS: Final = 20
 POLL_S: Final = 0.25
@@ -63,7 +65,7 @@ def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
     if taken := [flag for key, flag in OWN_KEYS.items() if key in asked.given]:
         raise BadRequest(f"rostra up: {', '.join(taken)}: with -servers or -clients, the command decides this for each node; leave it out")
     with ExitStack() as stack:
-        folder = Path(asked.values["data_dir"] or stack.enter_context(tempfile.TemporaryDirectory(prefix="rostra-")))
+        folder = Path(asked.values["data_dir"] or stack.enter_context(_temporary_folder()))
         flags = {node: ["-ui", *arguments, *_flags_of(node, nodes, folder)] for node in nodes}
         found = review(flags[nodes[0]], os.environ)
         if found.loaded is None:
@@ -241,3 +243,9 @@ class _Cluster(ProcessGroup):
 
 def _last_lines(log: int) -> list[bytes]:
     return os.pread(log, TAIL_BYTES, max(0, os.fstat(log).st_size - TAIL_BYTES)).splitlines()[-LAST_LINES:]
+
+
+def _temporary_folder() -> tempfile.TemporaryDirectory[str]:
+    """A folder for the data of nodes. It is below ``/tmp`` if the path of ``TMPDIR`` is too long for sockets."""
+    fits = len(os.fsencode(tempfile.gettempdir())) <= LONGEST_TEMPORARY
+    return tempfile.TemporaryDirectory(prefix="rostra-", dir=None if fits else "/tmp")  # noqa: S108 - the name is random
