@@ -8,7 +8,6 @@ import shutil
 import threading
 
 import pytest
-from botocore.exceptions import ClientError
 
 from rostra.catalog.backup import schedule
 from rostra.catalog.backup.destinations import FolderDestination, is_gone
@@ -192,6 +191,9 @@ async def test_a_place_that_hangs_is_failing(server, monkeypatch):
         await look
 
 
+@pytest.mark.long  # needs botocore
 def test_only_a_missing_bucket_proves_that_the_objects_are_gone():
+    from botocore.exceptions import ClientError
+
     codes = ("NoSuchBucket", "AccessDenied", "SlowDown")
     assert [is_gone(ClientError({"Error": {"Code": code}}, "ListObjectsV2")) for code in codes] == [True, False, False]
