@@ -226,7 +226,7 @@ def test_a_server_is_well_only_if_a_read_through_its_announced_port_succeeds(sit
     wait_for_verdict(other, "network", "warning", "cut: A read through")
     # Only the leader's catalog knows the health of servers. If that is behind the broken port, the verdict of the other node is unknown.
     leader = cut if other.api.get("/v1/status/leader").json().startswith(f"{cut.address}:") else other
-    wait_for_verdict(leader, "servers", "warning", "a read through its announced port fails")
+    wait_for_verdict(leader, "servers", "critical", "a read through its announced port fails")  # one of two is no majority
     wait_for_verdict(behind_nat, "network", "critical", "check -advertise")
 
     with socket.create_connection((behind_nat.address, behind_nat.ports.server)):

@@ -137,7 +137,8 @@ def test_transactions_with_the_most_writes(server: Server) -> None:
 )
 def test_a_large_list(server: Server, path: str, item: bytes, count: int) -> None:
     with server.taking_turns():
-        assert server.ask("GET", path).count(item) >= count
+        for _ in range(8):  # a single list has so few calls that no short request is due
+            assert server.ask("GET", path).count(item) >= count
 
 
 @pytest.mark.parametrize(

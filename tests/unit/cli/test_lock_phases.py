@@ -90,7 +90,7 @@ class Machine:
             except (Exception, asyncio.CancelledError) as error:
                 wait[1].put(error)
 
-    async def _ask(self, method, path, doing, query=None, body=None, *, accepted=(200,), timeout_s=TIMEOUT_S) -> Answer:
+    async def _ask(self, method, path, doing, query=None, body=None, *, accepted=(200,), timeout_s=TIMEOUT_S, hints=True) -> Answer:
         try:
             async with asyncio.timeout(timeout_s):
                 answer = await self.agent.ask(method, f"{path}?{urlencode(query or {})}", body or b"")
