@@ -58,6 +58,8 @@ with open(sys.argv.pop(1), "rb") as clock:
     ahead = mmap.mmap(clock.fileno(), 8, access=mmap.ACCESS_READ)
 real_ns = time.time_ns
 time.time_ns = lambda: real_ns() + int(struct.unpack("d", ahead)[0] * 1e9)
+from rostra.common.telemetry import clock_check
+clock_check.BOUND_S = float("inf")  # time.time is not moved, because gRPC takes its deadlines from it
 from rostra.cli.entry import main
 main()
 """
