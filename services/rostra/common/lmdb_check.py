@@ -70,7 +70,7 @@ def finding_of(child: subprocess.Popen[str]) -> Finding:
 
 
 def check_table(path: Path) -> Finding:
-    """Has a child read all of a file that has one table. An empty file is damaged, although LMDB would take it for a new one."""
+    """Checks a file of one table in a child process. An empty file counts as damaged, although LMDB would take it for a new one."""
     if not path.stat().st_size:
         return Finding(damage="it is empty")
     return finding_of(start_check("rostra.common.lmdb_check", path))
