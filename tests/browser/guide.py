@@ -11,7 +11,7 @@ from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 from ..process.admission.machines import SOON_S, Machine, Site
-from ..process.admission.test_init import token_in
+from ..process.admission.secrets import token_in
 from ..process.pages.page import steps
 
 GUIDE = Path(__file__).parents[2] / "docs/guides/operate/cluster.md"

@@ -11,7 +11,7 @@ from tests.support.oidc_provider import Provider, fill_in
 
 from ..process.harness.http import Api
 from .stored import NOT_THERE
-from .test_access import create
+from .tokens import create
 from .visitor import Visitor
 
 BUTTON = "Log in with Example Ltd"

@@ -13,14 +13,14 @@ from tests.support.oidc_provider import running_provider
 from tests.support.waiting import eventually
 
 from ..interop.access.agents import ACL, ROOT
-from ..interop.backup.test_consuls_file import ask, consul_snapshot
+from ..interop.backup.snapshots import ask, consul_snapshot
 from ..interop.grpc_programs.programs import go_program, pointed, running
 from ..process.admission.machines import SOON_S, Machine, Site, site_in
-from ..process.admission.test_init import init, token_in
+from ..process.admission.secrets import init, token_in
 from ..process.deploy.previous import NoHistory, prepared_version, third_version
 from .conftest import HOST, visiting
 from .people import admit_operators, as_stranger, log_in, secret_of, token_of
-from .test_access import create
+from .tokens import create
 
 KEY = "config/shop.yaml"
 GOOD = "workers: 4\ndatabase: db-1:5432\n"

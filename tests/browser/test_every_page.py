@@ -12,14 +12,9 @@ from tests.support.pressure import stretched
 
 from ..process.harness.deployment import Deployment
 from .conftest import visiting
+from .pages import NARROW, PAGES
 from .visitor import Visitor
 
-PAGES = (
-    "", "dc1/now", "dc1/services", "dc1/services/web", "dc1/services/web/instances/app-3/web-3", "dc1/nodes", "dc1/nodes/app-1",
-    "dc1/changes", "dc1/cluster", "dc1/status", "dc1/members", "dc1/map", "dc1/kv", "dc1/kv/config/web/limits.json", "dc1/locks", "setting",
-)  # fmt: skip
-NARROW = 320
-"""Pixels: WCAG 2.2, 1.4.10."""
 BOTTOM_OF_TEXT = "element => { const text = new Range(); text.selectNodeContents(element); return text.getBoundingClientRect().bottom }"
 
 

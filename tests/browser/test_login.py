@@ -13,7 +13,7 @@ from tests.support.oidc_provider import Provider, fill_in, running_provider
 from ..process.harness.deployment import Deployment
 from .conftest import HOST, console_agent, visiting
 from .people import BUTTON, admit_operators, as_stranger, log_in, secret_of
-from .test_access import MANAGEMENT, SETTINGS, create, enter
+from .tokens import MANAGEMENT, SETTINGS, create, enter
 from .visitor import Visitor
 
 

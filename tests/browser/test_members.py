@@ -9,7 +9,7 @@ from playwright.sync_api import BrowserContext, expect
 from tests.support.waiting import eventually
 
 from ..process.admission.machines import SOON_S, site_in
-from ..process.admission.test_replicas import exits_as_removed, serves, start_replica
+from ..process.admission.replicas import exits_as_removed, serves, start_replica
 from .conftest import visiting
 
 

@@ -19,7 +19,7 @@ from tests.support.pressure import stretched
 
 from ..process.harness.deployment import Deployment
 from .conftest import console_agent, visiting
-from .test_access import MANAGEMENT, REFUSED, SETTINGS, create
+from .tokens import MANAGEMENT, REFUSED, SETTINGS, create
 from .town import settle
 from .visitor import Visitor
 

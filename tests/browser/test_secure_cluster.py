@@ -12,12 +12,12 @@ from tests.support.waiting import eventually
 
 from ..interop.oidc.glewlwyd import running_glewlwyd
 from ..process.admission.machines import SOON_S, site_in
-from ..process.admission.test_theft import found_on, secrets_in
+from ..process.admission.secrets import found_on, secrets_in
 from .conftest import HOST, visiting
 from .guide import Cluster, arguments, follow_guide
+from .pages import NARROW
 from .people import BUTTON, admit_operators, as_stranger
-from .test_access import create
-from .test_every_page import NARROW
+from .tokens import create
 from .visitor import Visitor
 
 pytestmark = pytest.mark.timeout(400)

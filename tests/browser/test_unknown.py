@@ -11,7 +11,7 @@ from playwright.sync_api import BrowserContext, Locator, Route, expect
 
 from ..process.harness.deployment import Deployment
 from .conftest import console_agent, visiting
-from .test_access import MANAGEMENT, SETTINGS, create
+from .tokens import MANAGEMENT, SETTINGS, create
 from .town import settle
 from .visitor import Visitor
 

@@ -9,9 +9,9 @@ from playwright.sync_api import BrowserContext, Locator, expect
 
 from ..process.harness.deployment import Deployment
 from .conftest import console_agent, visiting
+from .pages import NARROW
 from .stored import NOT_THERE, Stored
-from .test_access import MANAGEMENT, READER, REFUSED, RULES, SETTINGS, create
-from .test_every_page import NARROW
+from .tokens import MANAGEMENT, READER, REFUSED, RULES, SETTINGS, create
 from .visitor import Visitor
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from rostra.catalog.backup.destinations import BucketDestination
-from tests.process.gossip.test_auto_join import KEY_ID, NO_METADATA, REGION, SECRET, client_of, endpoint  # noqa: F401 (a fixture)
+from tests.process.gossip.aws import KEY_ID, NO_METADATA, REGION, SECRET, client_of, endpoint  # noqa: F401 (a fixture)
 from tests.process.harness.deployment import durable_agent, six_processes
 from tests.support.waiting import eventually
 

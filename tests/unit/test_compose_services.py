@@ -6,7 +6,7 @@ import sys
 from rostra.agent.config import load
 from tests.process.pages.page import steps
 
-from .test_deploy import DEPLOY, SPLIT, documents
+from .deploy_files import DEPLOY, SPLIT, documents
 
 SERVICES = documents(SPLIT)[0]["services"]
 OWN_ADDRESS = '{{ GetInterfaceIP "eth0" }}'

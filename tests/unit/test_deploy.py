@@ -13,14 +13,11 @@ import sys
 import tomllib
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache
 from importlib import resources
 from pathlib import Path
-from typing import Any
 
 import jsonschema
 import pytest
-import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -31,21 +28,16 @@ from rostra.cli.commands import init
 from rostra.errors import ConfigError
 from rostra.version import VERSION
 
-DEPLOY = Path(__file__).parents[2] / "deploy"
+from .deploy_files import DEPLOY, SPLIT, documents
+
 COMPOSE = sorted((DEPLOY / "docker").glob("compose*.yaml"))
 MACHINE = DEPLOY / "docker" / "compose-machine.yaml"
 REPLICAS = DEPLOY / "docker" / "compose-replicas.yaml"
-SPLIT = DEPLOY / "docker" / "compose-services.yaml"
 CLUSTERS = [file for file in COMPOSE if file not in (MACHINE, REPLICAS, SPLIT)]
 EXPOSURE_MAX = 2.0
 """Of ``systemd-analyze security``, from 0 (confined) to 10 (unsafe)."""
 OPEN_DOOR = re.compile("neither encrypted nor authenticated|this is the only server")
 """What rostra warns of, rightly, where there is no ``tls`` block yet, and where there is one server."""
-
-
-@cache
-def documents(file: Path) -> list[Any]:
-    return list(yaml.safe_load_all(file.read_text()))
 
 
 def units(folder: Path) -> list[Path]:

@@ -8,7 +8,7 @@ import pytest
 
 from rostra.agent.config.values import ALL_ROLES
 
-from .test_deploy import DEPLOY
+from .deploy_files import DEPLOY
 
 pytestmark = pytest.mark.skipif(shutil.which("systemctl") is None, reason="needs systemd")
 

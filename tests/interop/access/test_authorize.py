@@ -6,9 +6,6 @@ from __future__ import annotations
 import itertools
 import json
 import random
-import urllib.error
-import urllib.request
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -17,59 +14,16 @@ from rostra.common.access import Level, Permissions, Policy, Resource, read_rule
 from rostra.common.access.identities import node_identity, service_identity
 from rostra.common.access.levels import NAMED
 from rostra.errors import BadRequest
-from tests.support.consul import knows_token, running_consul
+
+from .authorizer import Consul
+from .authorizer import consul as consul
 
 pytestmark = pytest.mark.interop("consul")
 
-HOST = "127.51.0.10"
-MANAGEMENT = "management"
 TOKENS = 120
-QUESTIONS_MAX = 64
-"""Consul refuses more in one request."""
 NEWER = {Resource.MESH, Resource.PEERING}
 """Resources that Consul 1.8.7 does not know."""
 LEVELS = {"read": Level.READ, "list": Level.LIST, "write": Level.WRITE}
-
-
-class Consul:
-    """A Consul with ACLs."""
-
-    def __init__(self, port: int, default: Level) -> None:
-        self.default = default
-        self._url = f"http://{HOST}:{port}/v1/"
-        self._numbers = itertools.count()
-
-    def ask(self, method: str, path: str, body: object = None, token: str = MANAGEMENT) -> Any:
-        """Returns the decoded answer. Raises ``HTTPError`` if there is an error."""
-        request = urllib.request.Request(self._url + path, json.dumps(body).encode(), {"X-Consul-Token": token}, method=method)
-        with urllib.request.urlopen(request, timeout=60) as answer:
-            return json.load(answer)
-
-    def error_of(self, text: str) -> str:
-        """Writes a policy. Returns the text of the error, or nothing."""
-        try:
-            self.ask("PUT", "acl/policy", {"Name": f"p{next(self._numbers)}", "Rules": text})
-        except urllib.error.HTTPError as error:
-            with error:
-                return error.read().decode()
-        return ""
-
-    def answers(self, texts: list[str], questions: list[tuple[str, str, str]], **links: object) -> list[bool]:
-        """Asks with a new token that has these policies."""
-        names = [f"p{next(self._numbers)}" for _ in texts]
-        for name, text in zip(names, texts, strict=True):
-            self.ask("PUT", "acl/policy", {"Name": name, "Rules": text})
-        token = self.ask("PUT", "acl/token", {"Policies": [{"Name": name} for name in names], **links})["SecretID"]
-        asked = [{"Resource": resource, "Segment": name, "Access": access} for resource, access, name in questions]
-        parts = (asked[start : start + QUESTIONS_MAX] for start in range(0, len(asked), QUESTIONS_MAX))
-        return [answer["Allow"] for part in parts for answer in self.ask("POST", "internal/acl/authorize", part, token)]
-
-
-@pytest.fixture(scope="module", params=["deny", "allow"])
-def consul(request: pytest.FixtureRequest) -> Iterator[Consul]:
-    acl = f'-hcl=acl {{ enabled = true default_policy = "{request.param}" tokens {{ master = "{MANAGEMENT}" }} }}'
-    with running_consul("-dev", acl, node="itself", host=HOST, token=MANAGEMENT, ready=knows_token) as agent:
-        yield Consul(agent.ports.http, Level.DENY if request.param == "deny" else Level.WRITE)
 
 
 def ours(granted: Permissions, resource: str, access: str, name: str) -> bool:

@@ -19,7 +19,7 @@ from rostra.common.model.keys import CatalogVerb, NodeOperation, ServiceOperatio
 from rostra.errors import PermissionDenied
 from tests.unit.catalog.helpers import Book, op
 
-from .test_authorize import Consul, consul  # noqa: F401 (a fixture)
+from .authorizer import Consul, consul  # noqa: F401 (a fixture)
 
 pytestmark = pytest.mark.interop("consul")
 

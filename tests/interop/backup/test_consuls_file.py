@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import httpx
 import pytest
 
 from rostra.common.backup.consul_fields import OWN, to_consul
@@ -24,9 +22,10 @@ from tests.support.waiting import eventually
 from ...process.harness.deployment import Deployment, durable_agent
 from ...process.harness.http import index_of
 from ...unit.catalog.backup.every_field import every_field
-from ...unit.catalog.backup.test_restore import file_of
+from ...unit.catalog.backup.restoring import file_of
 from ...unit.catalog.helpers import ID_1, ID_2, Book, check, op, service, session, set_query
 from ..access.agents import ACL, ROOT
+from .snapshots import ask, consul_snapshot
 
 pytestmark = pytest.mark.interop("consul")
 
@@ -41,20 +40,6 @@ LISTS = (
 def consul(tmp_path: Path) -> Iterator[Agent]:
     with running_consul("-dev", ACL, f"-node-id={ID_1}", node=NODE, token=ROOT) as agent:
         yield agent
-
-
-def ask(agent: Agent | Deployment, path: str, body: Any = None, method: str = "PUT", token: str = ROOT) -> Any:
-    content = {"content": body} if isinstance(body, bytes) else {"json": body}
-    url, headers = f"http://{agent.http_address}{path}", {"X-Consul-Token": token}
-    answer = httpx.request(method, url, headers=headers, timeout=60, trust_env=False, verify=False, **content)
-    assert answer.status_code == 200, answer.text
-    return answer.json() if "json" in answer.headers.get("content-type", "") else answer.content
-
-
-def consul_snapshot(agent: Agent | Deployment, verb: str, file: Path) -> None:
-    command = ["consul", "snapshot", verb, f"-http-addr={agent.http_address}", f"-token={ROOT}", str(file)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == 0, done.stderr
 
 
 def filled(value: Any) -> Any:

@@ -12,6 +12,7 @@ from typing import NamedTuple
 import pytest
 
 from .conftest import Run
+from .http_requests import request
 
 pytestmark = pytest.mark.interop("consul")
 
@@ -26,16 +27,6 @@ KEYS: Keys = {
     "o/with space+plus%25": (b"x", 1),
     "o/é": ("ü".encode(), 0),
 }
-
-
-def request(address: str, method: str, path: str, body: bytes | None = None) -> bytes:
-    try:
-        with urllib.request.urlopen(urllib.request.Request(f"http://{address}{path}", body, method=method), timeout=10) as response:
-            return bytes(response.read())
-    except urllib.error.HTTPError as error:
-        if error.code == 404:
-            return b"[]"
-        raise
 
 
 def fill(address: str, keys: Keys) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from .conftest import Run, Start
-from .test_keys_against_consul import request
+from .http_requests import request
 
 pytestmark = pytest.mark.interop("consul")
 

@@ -22,10 +22,10 @@ from tests.support.consul import running_consul
 from tests.support.waiting import eventually
 
 from ...process.harness.deployment import dev_agent
+from .libraries import LIBRARIES
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
-LIBRARIES = Path(os.environ.get("ROSTRA_CLIENT_LIBRARIES") or Path.home() / ".cache" / "rostra-clients")
 PROGRAMS = Path(__file__).parent / "programs"
 NODE = "n1"
 

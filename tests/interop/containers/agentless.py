@@ -6,9 +6,9 @@ import json
 
 from rostra.version import VERSION
 
+from .compose import curl
+from .discovery import wait_for
 from .podman import Machine
-from .test_compose import curl
-from .test_source import wait_for
 
 APPLICATION = """
 import signal, socket

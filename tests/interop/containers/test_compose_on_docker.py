@@ -3,29 +3,23 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
 
 import pytest
 
 from tests.support.sizes import IS_FULL
 
 from ...process.pages.page import blocks
-from ..stack.isolation import ROOT, Arguments, in_namespaces
+from ..stack.isolation import ROOT
 from . import image
 from .agentless import check_agentless_application
-from .docker import DockerMachine, require_docker
-from .podman import COMPOSE, ENCLOSE, NETWORK, Machine, machines_of
-from .test_compose import AGENTS, MEMBERS, addresses, agents, curl, servers_in_dns, servers_of
-from .test_docker import serve
-from .test_source import ROSTRA, in_dns, wait_for
+from .compose import AGENTS, MEMBERS, addresses, agents, curl, servers_in_dns, servers_of, with_image
+from .discovery import ROSTRA, in_dns, serve, wait_for
+from .docker import DockerMachine
+from .podman import COMPOSE, NETWORK, Machine, machines_of
 
 pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(900)]
 
 RUNNERS = 1
-
-
-def with_image(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
-    return in_namespaces(test, lambda: (require_docker(), image.archive()), ENCLOSE)
 
 
 def health(machine: Machine) -> list[str]:

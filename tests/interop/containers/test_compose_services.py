@@ -16,11 +16,10 @@ from tests.support.sizes import IS_FULL
 
 from . import image
 from .agentless import check_agentless_application
+from .compose import addresses, agents, curl, with_image
+from .discovery import ROSTRA, wait_for
 from .docker import DockerMachine
 from .podman import COMPOSE, Machine, machines_of
-from .test_compose import addresses, agents, curl
-from .test_compose_on_docker import with_image
-from .test_source import ROSTRA, wait_for
 
 pytestmark = [
     pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TESTS_FULL_SIZE=1"),

@@ -7,20 +7,15 @@ import pytest
 
 from tests.support.sizes import sized
 
+from .discovery import ROSTRA, in_dns, serve, wait_for
 from .docker import DockerMachine, with_docker
 from .podman import Machine, machines_of
-from .test_source import ROSTRA, in_dns, wait_for
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
 
 def start_agent(machine: Machine) -> None:
     machine.spawn(ROSTRA, "agent", "-dev", "-containers", f"-bind={machine.address}", f"-client={machine.address}")
-
-
-def serve(machine: Machine, port: int, *options: str) -> str:
-    """Starts an instance of ``web`` that ignores its stop signal, and returns the ID of its container."""
-    return machine.engine("run", "-d", f"-p{port}:80", "-lSERVICE_NAME=web", "--stop-timeout=1", *options, machine.busybox(), "httpd", "-f")
 
 
 def in_catalog(machine: Machine) -> list[int]:

@@ -10,10 +10,10 @@ import pytest
 from tests.support.sizes import IS_FULL
 
 from . import image
+from .compose import with_image
+from .discovery import wait_for
 from .docker import DockerMachine
 from .podman import Machine, machines_of
-from .test_compose_on_docker import with_image
-from .test_source import wait_for
 
 pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(900)]
 

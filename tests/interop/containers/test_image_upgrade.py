@@ -18,8 +18,8 @@ from tests.support.waiting import eventually
 
 from ..stack.isolation import ROOT, in_namespaces
 from . import image
+from .compose import AGENTS, agents, curl, machine_with, up
 from .podman import ENCLOSE, LIMIT_S, require_podman
-from .test_compose import AGENTS, agents, curl, machine_with, up
 
 pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds two images: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(1200)]
 

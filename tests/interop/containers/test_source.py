@@ -6,15 +6,8 @@ import json
 import os
 import shlex
 import subprocess
-import sys
-import time
-from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
-import dns.exception
-import dns.message
-import dns.query
 import httpx
 import psutil
 import pytest
@@ -23,33 +16,17 @@ from tests.support.waiting import eventually
 
 from ...process.pages.page import blocks
 from ..stack.isolation import BINARIES, ROOT
-from .podman import LIMIT_S, NETWORK, Machine, machines, with_podman
+from .discovery import ROSTRA, in_dns, wait_for
+from .podman import LIMIT_S, NETWORK, machines, with_podman
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 
-ROSTRA = Path(sys.executable).with_name("rostra")
 MANAGEMENT, CONTAINERS = "0b3f1c52-7d0a-4c55-9a51-3a1f0e6c2d01", "6e1d9a74-2b8c-4f30-8c17-5d4b7a9e0f02"
 
 
 def from_guide(language: str) -> list[str]:
     found = blocks(ROOT / "docs/guides/use/containers.md")
     return [each.text.replace("10.0.0.", f"{NETWORK}.").replace("\\\n", "") for each in found if each.language == language]
-
-
-def in_dns(machine: Machine, name: str) -> list[int] | None:
-    """Returns the ports of a service; None if the agent does not answer."""
-    try:
-        answer = dns.query.tcp(dns.message.make_query(f"{name}.service.consul", "SRV"), machine.address, 5, 8600)
-    except (OSError, EOFError, dns.exception.Timeout):
-        return None
-    return sorted(each.port for records in answer.answer for each in records)
-
-
-def wait_for(what: str, condition: Callable[[], object]) -> None:
-    """Prints how long it took, for a run with ``-s``."""
-    started = time.monotonic()
-    eventually(condition, LIMIT_S, what)
-    print(f"{what}: {time.monotonic() - started:.2f} s")
 
 
 @with_podman

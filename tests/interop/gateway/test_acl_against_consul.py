@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,15 +15,14 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from tests.support.consul import START_S, running_consul
-from tests.support.waiting import eventually
 from tests.unit.gateway.guarded import guarded_gateway
 
-from .conftest import HOST, Server
+from .acl_server import bootstrap
+from .acl_server import guarded_consul as guarded_consul
+from .conftest import Server
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(120)]
 
-SETTINGS = 'acl { enabled = true default_policy = "deny" }\nperformance { raft_multiplier = 1 }'
 UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 MASKED = ("CreateIndex", "ModifyIndex", "Hash", "CreateTime", "ExpirationTime")
 NONE = "11111111-2222-3333-4444-555555555555"
@@ -216,24 +214,6 @@ DELETE policy/$p1
 GET roles
 GET token/$t1
 """
-
-
-@pytest.fixture(scope="module")
-def guarded_consul(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """A Consul server with access control. ``bootstrap`` waits for it."""
-    flags = ("-server", "-bootstrap", f"-data-dir={tmp_path_factory.mktemp('consul')}", f"-hcl={SETTINGS}")
-    with running_consul(*flags, host=HOST, ready=None) as agent:
-        yield Server(HOST, agent.ports.http)
-
-
-def bootstrap(server: Server) -> dict[str, str]:
-    """The first management token, as soon as the server can make it."""
-
-    def first_token() -> dict[str, str] | None:
-        answer = server.ask("PUT", "/v1/acl/bootstrap")
-        return json.loads(answer.body) if answer.status == 200 else None
-
-    return eventually(first_token, START_S, "access control has begun")
 
 
 def tell(server: Server) -> dict[str, tuple[int, Any]]:

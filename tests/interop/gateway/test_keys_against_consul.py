@@ -6,19 +6,17 @@ Indexes and IDs differ by nature and are masked. Requests whose answers differ o
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterator
 
 import pytest
 
 from ...process.harness.deployment import dev_agent
-from .conftest import Response, Server
+from .conftest import Server
+from .responses import masked
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(120)]
 
 ID = "11111111-1111-1111-1111-111111111111"
-OWN_HEADERS = ("x-rostra-", "x-consul-default-acl-policy")
-OF_CONNECTION = {"date", "content-length", "transfer-encoding", "x-consul-index"}
 
 KEYS = [
     "GET /v1/kv/?keys", "GET /v1/kv/?recurse", "PUT /v1/kv/a hello", "GET /v1/kv/a", "GET /v1/kv/a?raw", "GET /v1/kv/none",
@@ -117,14 +115,6 @@ def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
         yield Server(host, int(port))
     finally:
         agent.stop()
-
-
-def masked(response: Response) -> tuple[int, dict[str, str], bytes]:
-    body = re.sub(rb'"(Create|Modify)Index": \d+', rb'"\1Index": N', response.body)
-    body = re.sub(rb"current modify index \d+", b"current modify index N", body)
-    body = re.sub(rb'"ID": "[0-9a-f-]{36}"', b'"ID": "UUID"', body)
-    headers = {name: value for name, value in response.headers.items() if name not in OF_CONNECTION and not name.startswith(OWN_HEADERS)}
-    return response.status, headers, body
 
 
 def compare(consul: Server, agent: Server, request: str) -> None:

@@ -17,8 +17,8 @@ import pytest
 from tests.unit.catalog.acl.logins.credentials import CURVE, ED25519, RSA, STRANGER, pem, signed
 from tests.unit.gateway.guarded import guarded_gateway
 
+from .acl_server import bootstrap, guarded_consul
 from .conftest import Server
-from .test_acl_against_consul import bootstrap, guarded_consul
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(120)]
 

@@ -16,9 +16,9 @@ from tests.unit.catalog.acl.logins.credentials import CURVE, STRANGER, pem, sign
 from tests.unit.catalog.acl.logins.provider import KEY_SET, key_set, provider, redirect
 from tests.unit.gateway.guarded import guarded_gateway
 
+from .acl_server import bootstrap, guarded_consul
 from .conftest import Server
 from .operators import comparisons
-from .test_acl_against_consul import bootstrap, guarded_consul
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(300)]
 

@@ -13,7 +13,7 @@ import pytest
 
 from ...process.harness.deployment import dev_agent
 from .conftest import Response, Server
-from .test_keys_against_consul import masked
+from .responses import masked
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(120)]
 

@@ -6,70 +6,24 @@ import asyncio
 import json
 import re
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, field
 from functools import partial
-from pathlib import Path
 
 import httpx
 import pytest
 
-from rostra.gossip.wire.keyring import encode_key
 from tests.support.waiting import until
 
 from ...process.harness.http import PLAIN
-from ...process.harness.program import prepared_rostra
-from ...process.harness.running import Running
-from .peers import Agent, Cluster, listed_members, loopback, output_of, running_cluster
+from .peers import Agent, Cluster, output_of, running_cluster
+from .rostra_agent import NEW, OLD, start
 
 pytestmark = [pytest.mark.interop("consul", "serf"), pytest.mark.timeout(180)]
-
-OLD, NEW = encode_key(bytes(range(16))), encode_key(bytes(range(32)))
-
-
-@dataclass
-class RostraAgent(Agent):
-    """One of ours, as a process."""
-
-    folder: Path = field(default_factory=Path)
-    runs: list[Running] = field(default_factory=list)
-
-    @property
-    def is_running(self) -> bool:
-        return bool(self.runs) and self.runs[-1].is_running
-
-    @property
-    def output(self) -> str:
-        return "\n".join(run.output for run in self.runs)
-
-    async def start(self) -> None:
-        self.runs.append(Running(prepared_rostra(), self.folder, self.command))
-
-    async def kill(self) -> None:
-        self.runs[-1].kill()
-
-    async def run(self, *arguments: str) -> str:
-        """Output of a client command, whatever comes of it."""
-        done = await asyncio.to_thread(prepared_rostra().run, self.folder, *arguments, f"-http-addr={self.address}:8500")
-        return done.stdout + done.stderr
-
-    async def statuses(self) -> dict[str, str]:
-        return await listed_members(self.address)
 
 
 @pytest.fixture
 async def cluster() -> AsyncIterator[Cluster]:
     async with running_cluster((bytes(range(16)),)) as found:
         yield found
-
-
-async def start(cluster: Cluster, name: str, *flags: str) -> RostraAgent:
-    address, data = loopback(), cluster.folder / f"{name}-data"
-    command = ["agent", f"-node={name}", f"-bind={address}", f"-client={address}", f"-data-dir={data}", f"-encrypt={OLD}", *flags]
-    agent = RostraAgent(name, address, command, folder=cluster.folder / name)
-    cluster.agents.append(agent)
-    await agent.start()
-    await until(lambda: agent.sees(name, "alive"), 30, f"{name} is up")
-    return agent
 
 
 async def test_keys_are_rotated_through_rostra_keyring_across_a_mixed_pool(cluster: Cluster) -> None:

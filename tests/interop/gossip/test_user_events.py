@@ -19,7 +19,7 @@ from tests.support.waiting import until
 
 from ...process.harness.http import PLAIN
 from .peers import Agent, Cluster, SerfAgent, output_of, running_cluster
-from .test_agents import start
+from .rostra_agent import start
 
 pytestmark = [pytest.mark.interop("consul", "serf"), pytest.mark.timeout(180)]
 

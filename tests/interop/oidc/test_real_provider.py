@@ -25,7 +25,7 @@ from tests.support.waiting import eventually
 from ...browser.chromium import chromium, find_browser
 from ...process.access.guarded import ROOT, SETTINGS, Guarded, ask, wait_for_agents
 from ...process.deploy.previous import NoHistory, fourth_version, prepared_version, third_version
-from ...process.deploy.test_way_back import replace
+from ...process.deploy.replacing import replace
 from ...process.harness.http import index_of
 from ...process.harness.program import Program, prepared_rostra, this_rostra
 from .glewlwyd import Glewlwyd, running_glewlwyd

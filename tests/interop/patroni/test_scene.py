@@ -11,9 +11,7 @@ import re
 import signal
 import socket
 import subprocess
-import threading
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
@@ -29,6 +27,7 @@ from ..stack.isolation import isolated
 from ..stack.programs import Prometheus, from_guide
 from ..stack.terraform import needs_terraform, register_by_guide
 from .members import Member, binaries, members
+from .observers import Names, always_in_dns, holder, wait_for
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
@@ -38,8 +37,6 @@ TIMES_S = {"ttl": 30, "retry_timeout": 10} if IS_TIMED else {"ttl": 300, "retry_
 """Patroni's ``loop_wait`` stays at 1 s, so that it meets each restart of its agent."""
 EXTERNAL = ("10.20.0.5", 5432)
 """The target of the guide's check."""
-
-Names = Mapping[str, Sequence[str]]
 
 
 @needs_terraform
@@ -121,42 +118,10 @@ def close_external_port(witness: Machine, runners: Sequence[Machine]) -> None:
     wait_until_dropped("after a change of runner")
 
 
-@contextmanager
-def always_in_dns(witness: Machine, names: Names) -> Iterator[None]:
-    """Asks 20 times a second during the block. Every answer must be right."""
-    done = threading.Event()
-
-    def ask() -> None:
-        while not done.wait(0.05):
-            assert resolved(witness, names) == names
-
-    with ThreadPoolExecutor() as pool:
-        asking = pool.submit(ask)
-        try:
-            yield
-        finally:
-            done.set()
-        asking.result()
-    assert resolved(witness, names) == names
-
-
 def wait_until_synced(machine: Machine) -> None:
     """A new registration reaches the catalog only with the first sync of the process."""
     machine.api.put("/v1/agent/service/register", {"Name": machine.name}).raise_for_status()
     wait_for(machine, {machine.name: [machine.host]})
-
-
-def wait_for(machine: Machine, names: Names) -> None:
-    eventually(lambda: resolved(machine, names) == names, SOON_S, f"DNS has {names}")
-
-
-def resolved(machine: Machine, names: Names) -> Names:
-    return {name: machine.dns.addresses(f"{name}.service.consul") for name in names}
-
-
-def holder(machine: Machine) -> str:
-    """The session that has Patroni's lock."""
-    return str(machine.api.get("/v1/kv/service/shop/leader").raise_for_status().json()[0]["Session"])
 
 
 def scraped(prometheus: Prometheus, metric: str) -> Mapping[str, str]:

@@ -20,9 +20,9 @@ from tests.support.waiting import eventually
 
 from ...process.harness.program import Program
 from ...process.harness.running import Running
-from ..clients.test_clients import LIBRARIES
+from ..clients.libraries import LIBRARIES
 from ..patroni.members import binaries, members
-from ..patroni.test_scene import always_in_dns, holder, wait_for
+from ..patroni.observers import always_in_dns, holder, wait_for
 from .balanced import REPLICAS, balanced
 from .isolation import isolated
 from .programs import AGENT, LIMIT_S, from_guide

@@ -14,7 +14,7 @@ from playwright.sync_api import expect
 from rostra.client import LockTaken, Service
 from rostra.client.sync import Client, registered
 from tests.browser.chromium import chromium, find_browser
-from tests.browser.test_every_page import PAGES
+from tests.browser.pages import PAGES
 from tests.browser.visitor import Visitor
 from tests.support.pressure import stretched
 from tests.support.sizes import sized
@@ -23,7 +23,7 @@ from tests.support.waiting import eventually
 from .balanced import balanced
 from .isolation import isolated
 from .programs import AGENT, LIMIT_S, Prometheus, Traefik, recipe
-from .test_traefik import PATH, put_keys
+from .traefik import PATH, put_keys
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300), pytest.mark.skipif(not find_browser(), reason="needs chromium")]
 

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-import base64
-
 import pytest
 
 from tests.support.waiting import eventually
 
-from ...process.harness.http import Api
 from .agent import agent_for, with_and_without_acl
 from .isolation import isolated
 from .programs import AGENT, LIMIT_S, Traefik
+from .traefik import PATH, put_keys
 
 pytestmark = pytest.mark.process
-
-PATH = "/v1/status/leader"
-"""The agent itself is the backend of every route."""
 
 
 @with_and_without_acl
@@ -42,8 +37,3 @@ def test_routes_follow_services_checks_and_keys(has_acl: bool) -> None:
         for change, status in (("check/fail/service:web", 404), ("check/pass/service:web", 200), ("service/deregister/web", 404)):
             api.put(f"/v1/agent/{change}").raise_for_status()
             wait_for("web", status)
-
-
-def put_keys(api: Api, values: dict[str, str]) -> None:
-    encoded = {f"traefik/http/{key}": base64.b64encode(value.encode()).decode() for key, value in values.items()}
-    api.put("/v1/txn", [{"KV": {"Verb": "set", "Key": key, "Value": value}} for key, value in encoded.items()]).raise_for_status()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import queue
 import socket
 import uuid
 from collections.abc import Callable, Iterator
@@ -17,7 +16,6 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from rostra.common.rpc.forward import SERVICES
-from rostra.envoy.v3.discovery_pb2 import ClusterLoadAssignment, DiscoveryRequest, DiscoveryResponse
 from rostra.v1 import agent_pb2, catalog_pb2, catalog_stream_pb2, event_pb2, gossip_pb2, keys_pb2, registration_pb2, sessions_pb2
 from rostra.v1.agent_pb2_grpc import AgentServiceStub
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
@@ -27,21 +25,20 @@ from rostra.v1.gossip_pb2_grpc import GossipServiceStub
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
-from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, Fleet, Node
 from ..harness.deployment import Deployment, six_processes
+from ..tls.clients import is_let_in, shown_by
 from ..tls.pki import Pki
-from ..tls.test_cluster import is_let_in, shown_by
+from .grpc_calls import LIMIT_S, discovery, found, kept_open
 
 pytestmark = pytest.mark.process
 
 HERE, ELSEWHERE = "127.64.1.1", "127.64.1.2"
 """Addresses on which no other test uses port 8502."""
 PORT = f"{HERE}:8502"
-LIMIT_S = 30.0
 ROOT = "secret of the management token"
 ACL = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" agent = "{ROOT}" }} }}'
 HELLO = {"protocol_min": 1, "protocol_max": 1}
@@ -79,20 +76,6 @@ def error_of(call: Callable[[], object]) -> tuple[grpc.StatusCode, str]:
     with pytest.raises(grpc.RpcError) as caught:
         call()
     return caught.value.code(), caught.value.details()
-
-
-@contextmanager
-def kept_open(method: Any, *requests: Any, **options: Any) -> Iterator[Any]:
-    """A stream whose client sends these requests, and does not close its side."""
-    outbox: queue.SimpleQueue[Any] = queue.SimpleQueue()
-    for request in requests:
-        outbox.put(request)
-    call = method(iter(outbox.get, None), timeout=LIMIT_S, **options)
-    try:
-        yield call
-    finally:
-        call.cancel()
-        outbox.put(None)
 
 
 def watch(kind: Any, name: str = "") -> tuple[Any, ...]:
@@ -192,20 +175,6 @@ def set_token(node: Node, slot: str, secret: str) -> None:
 def token_for(node: Node, rules: str) -> str:
     policy = node.api.put("/v1/acl/policy", {"Name": f"p-{uuid.uuid4()}", "Rules": rules}).json()
     return str(node.api.put("/v1/acl/token", {"Policies": [{"ID": policy["ID"]}]}).json()["SecretID"])
-
-
-def discovery(channel: grpc.Channel, name: str) -> Any:
-    method = channel.stream_stream(f"/{SERVICE}/{METHOD}", DiscoveryRequest.SerializeToString, DiscoveryResponse.FromString)
-    return kept_open(method, DiscoveryRequest(type_url=ENDPOINTS, resource_names=[name]))
-
-
-def found(answer: DiscoveryResponse) -> list[str] | str:
-    """The addresses, or the refusal."""
-    if answer.resource_errors:
-        assert not answer.resources
-        return answer.resource_errors[0].error_detail.message
-    places = ClusterLoadAssignment.FromString(answer.resources[0].value).endpoints
-    return [each.endpoint.address.socket_address.address for place in places for each in place.lb_endpoints]
 
 
 def test_xds_follows_the_token_for_dns_and_never_calls_a_refusal_an_empty_list(agent: Node) -> None:

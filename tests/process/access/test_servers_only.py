@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-import grpc
 import pytest
 
 from rostra.common.rpc.who_may_call import Listener, Only, offered
@@ -25,6 +24,7 @@ from ..harness.http import Api
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
 from ..tls.pki import Pki
+from .grpc_calls import CONSENSUS, GOSSIP, REFUSED, Certificate, call
 
 pytestmark = pytest.mark.process
 
@@ -32,30 +32,9 @@ NETWORK: Final = "127.61.1"
 ROOT: Final = "secret of the management token"
 ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" }} }}'
 NAMES: Final = "verify_server_hostname = true"
-CONSENSUS, GOSSIP = "/rostra.v1.ConsensusService/", "/rostra.v1.GossipService/"
-REFUSED: Final = "PERMISSION_DENIED"
 FOR_AGENTS: Final = {"CheckMembers", "ListMembers", "WatchMembers", "ListCoordinates"}
 """A client agent asks whether its own callers are admitted, and a replica reads gossip."""
 OPEN_WARNING: Final = "access control does not stop a program that joins gossip as a server"
-Certificate = tuple[Path, Path, Path]
-"""The files of the authority, the certificate and its key."""
-
-
-def call(address: str, path: str, request: Any = None, *, token: str = "", certificate: Certificate | None = None) -> str:
-    """The name of the status after the first answer. On the wire, all kinds of methods are streams."""
-    if certificate is None:
-        channel = grpc.insecure_channel(address)
-    else:
-        authority, chain, key = (file.read_bytes() for file in certificate)
-        options = [("grpc.ssl_target_name_override", "localhost")]
-        channel = grpc.secure_channel(address, grpc.ssl_channel_credentials(authority, key, chain), options)
-    with channel:
-        data = request.SerializeToString() if request is not None else b""
-        try:
-            next(channel.unary_stream(path)(data, metadata=[("x-consul-token", token)], timeout=20))
-        except grpc.RpcError as error:
-            return str(error.code().name)
-        return "OK"
 
 
 def port_of(server: Server) -> str:

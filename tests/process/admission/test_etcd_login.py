@@ -14,8 +14,8 @@ from tests.process.harness.running import Running
 from tests.process.tls.pki import Pki
 from tests.support.waiting import eventually
 
+from .etcd_secrets import init
 from .machines import SOON_S, site_in
-from .test_on_etcd import init
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(600)]
 

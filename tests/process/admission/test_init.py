@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from pathlib import Path
 
 import pytest
@@ -13,18 +12,9 @@ from tests.process.harness.deployment import ROLES
 from tests.support.waiting import eventually
 
 from .machines import SOON_S, Machine, Site, site_in
+from .secrets import init, token_in
 
 NAMES = {"one", "two", "three"}
-
-
-def init(site: Site, name: str, *flags: str) -> Path:
-    done = site.program.run(site.folder, "init", *flags, str(site.folder / name))
-    assert done.returncode == 0, done.stderr
-    return site.folder / name
-
-
-def token_in(secrets: Path) -> str:
-    return str(re.findall("TOKEN=(.*)", (secrets / "admin.env").read_text())[0])
 
 
 def found_by(listed: Path, *machines: Machine) -> str:

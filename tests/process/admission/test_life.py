@@ -2,56 +2,22 @@
 
 from __future__ import annotations
 
-import itertools
 import os
 import shutil
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
-import httpx
 import pytest
 
 from tests.process.harness.deployment import ROLES
-from tests.process.harness.http import Api
 from tests.support.waiting import eventually
 
+from .load import PATIENT, load_on
 from .machines import SOON_S, Machine, site_in
 
 LIFETIME_S = int(os.environ.get("ROSTRA_TEST_LIFETIME_S", "20"))
 SHORT_LIVES = f'-hcl=certificate_lifetime = "{LIFETIME_S}s"'
-PATIENT = '-hcl=performance { rpc_hold_timeout = "25s" }'
-"""On a busy machine, an election can take longer than the usual hold time."""
 OFTEN = '-hcl=backup { interval = "5s" }'
-
-
-@contextmanager
-def load_on(machine: Machine) -> Iterator[None]:
-    """Writes and reads without a break. No request may fail."""
-    api, done, failures = Api(machine.api.address), threading.Event(), []
-    api.act_for(machine.api.token)
-
-    def work() -> None:
-        for number in itertools.count():
-            try:
-                api.put("/v1/kv/load", number, within_s=30).raise_for_status()
-                assert api.get("/v1/kv/load?raw", within_s=30).text == str(number)
-            except (httpx.HTTPError, AssertionError) as error:
-                failures.append(error)
-            if done.wait(0.1):
-                return
-
-    worker = threading.Thread(target=work)
-    worker.start()
-    try:
-        yield
-    finally:
-        done.set()
-        worker.join()
-        api.close()
-    assert failures == []
 
 
 def renewals(*machines: Machine) -> int:

@@ -8,8 +8,8 @@ from rostra.common.admission.invitation import read_invitation
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
 
 from .machines import SOON_S, site_in
+from .replicas import serves, start_replica
 from .split_servers import SecureSplit, load_token
-from .test_replicas import serves, start_replica
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 

@@ -13,7 +13,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.common.admission.invitation import read_invitation
-from tests.process.access.test_public_port import discovery, found
+from tests.process.access.grpc_calls import discovery, found
 from tests.support.waiting import eventually
 
 from .machines import SOON_S, Machine, Site, site_in

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,10 +9,11 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.config.values import ALL_ROLES
-from tests.process.admission.test_fencing import Store
+from tests.process.admission.fenced_store import Store
 from tests.process.harness.etcd import Etcd, started
 from tests.support.waiting import eventually
 
+from .etcd_secrets import init
 from .machines import SOON_S, Machine, Site, site_in
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(600)]
@@ -31,15 +31,6 @@ def etcd(tmp_path: Path) -> Iterator[Etcd]:
 def site(tmp_path: Path, etcd: Etcd) -> Iterator[Site]:
     with site_in(tmp_path, "-consensus-engine=etcd", f"-etcd-endpoint={etcd.endpoints[0]}") as site:
         yield site
-
-
-def init(site: Site, name: str) -> Path:
-    """Runs ``rostra init`` for the first two machines of the site. Returns the folder."""
-    servers = ",".join(f"127.0.33.{number}:{site.admission_port}" for number in (1, 2))
-    made = site.program.run(site.folder, "init", "-servers", servers, str(site.folder / name))
-    assert made.returncode == 0, made.stderr
-    site.token = site.token or re.findall("TOKEN=(.*)", (site.folder / name / "admin.env").read_text())[0]
-    return site.folder / name
 
 
 def is_well(machine: Machine) -> None:

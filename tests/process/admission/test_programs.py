@@ -13,7 +13,7 @@ from tests.support.waiting import eventually
 
 from .granted import SecureCluster, secure_cluster
 from .machines import SOON_S
-from .test_secrets import is_over
+from .secrets import is_over
 
 
 @pytest.fixture(scope="module")

@@ -18,11 +18,11 @@ from rostra.v1 import keys_pb2, keys_pb2_grpc
 from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
 from tests.process.harness.program import prepared_rostra
 from tests.process.harness.running import Running
-from tests.process.local.test_watches import Handlers
+from tests.process.local.watch_handlers import Handlers
 from tests.support.waiting import eventually
 
 from .machines import SOON_S, Machine, Site, site_in
-from .test_init import init, token_in
+from .secrets import init, token_in
 
 WATCHES = {
     "service": {"type": "service", "service": "web"},

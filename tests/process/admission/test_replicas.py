@@ -12,37 +12,10 @@ from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 from .machines import SOON_S, site_in
+from .replicas import exits_as_removed, serves, start_replica
 from .split_servers import init, load_token
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
-
-
-def start_replica(site, name, server, invitation, *flags):
-    """``invitation`` is a flag."""
-    replica = site.machine(name)
-    replica.data.mkdir()
-    replica.api.act_for(site.token)
-    return replica.start("-roles=dns,gateway", f"-servers={server.host}:{site.ports.server}", invitation, *flags)
-
-
-def serves(replica, server):
-    """Waits until it writes, and answers DNS with its own token. Returns its name."""
-
-    def works():
-        return replica.api.put("/v1/kv/serves").is_success and replica.dns.addresses(f"{server.name}.node.consul") == [server.host]
-
-    try:
-        eventually(works, SOON_S)
-    except AssertionError as error:
-        raise AssertionError(f"{error}\n{replica.output}") from None
-    return replica.api.get("/v1/agent/self").json()["Config"]["NodeName"]
-
-
-def exits_as_removed(replica):
-    process = replica.processes[-1]
-    assert process.wait(SOON_S) == 1
-    assert "is no member of the cluster" in process.output
-    assert "Traceback" not in process.output
 
 
 def test_replicas_follow_the_secrets_and_exit_when_they_are_removed(tmp_path):

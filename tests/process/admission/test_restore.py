@@ -10,9 +10,9 @@ from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.sources import open_backup
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.model.keys import KeyValue
+from tests.process.admission.fenced_store import Store
 from tests.process.admission.machines import SOON_S, Machine, site_in
-from tests.process.admission.test_fencing import Store
-from tests.process.admission.test_init import init, token_in
+from tests.process.admission.secrets import init, token_in
 from tests.support.waiting import eventually
 
 

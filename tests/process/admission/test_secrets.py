@@ -7,7 +7,6 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 from cryptography import x509
@@ -16,10 +15,9 @@ from tests.process.deploy.previous import NoHistory, prepared_version, third_ver
 from tests.process.harness.deployment import ROLES
 from tests.support.waiting import eventually
 
+from .load import PATIENT, load_on
 from .machines import SOON_S, Machine, site_in
-from .test_life import PATIENT, load_on
-
-SECRETS = "/v1/operator/secrets"
+from .secrets import SECRETS, is_over, progress
 
 
 def keys_of(machine: Machine, pool: str = "lan") -> list[str]:
@@ -28,15 +26,6 @@ def keys_of(machine: Machine, pool: str = "lan") -> list[str]:
 
 def trusted_by(machine: Machine) -> list[x509.Certificate]:
     return x509.load_pem_x509_certificates((machine.data / "admission" / "authority.pem").read_bytes())
-
-
-def progress(machine: Machine) -> dict[str, Any]:
-    return dict(eventually(lambda: machine.api.get(SECRETS).raise_for_status().json(), SOON_S))
-
-
-def is_over(machine: Machine) -> bool:
-    found = progress(machine)
-    return all(found[each]["Step"] == found[each]["Steps"] and not found[each]["Waiting"] for each in ("GossipKey", "Authority"))
 
 
 def follows(machine: Machine, server: Machine) -> bool:

@@ -23,7 +23,7 @@ from rostra.agent.tls.authority import KeyPair, make_certificate, public_part
 from rostra.common.client_tls import client_context
 from rostra.errors import PermissionDenied
 from rostra.v1 import catalog_pb2, consensus_pb2
-from tests.process.access.test_servers_only import CONSENSUS, REFUSED, Certificate, call
+from tests.process.access.grpc_calls import CONSENSUS, REFUSED, Certificate, call
 from tests.support.waiting import eventually
 
 from .machines import SOON_S, Machine, Site, site_in

@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from rostra.v1 import consensus_pb2, consensus_pb2_grpc, gossip_pb2, gossip_pb2_grpc
-from tests.process.admission.test_fencing import Store
+from tests.process.admission.fenced_store import Store
 from tests.support.ports import free_port
 from tests.support.sizes import sized
 from tests.support.waiting import eventually

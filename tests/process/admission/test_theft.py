@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 import itertools
 import json
 import shutil
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -20,7 +19,7 @@ from tests.process.harness.program import Program, prepared_rostra
 from tests.support.waiting import eventually
 
 from .hosts import SOON_S, Agent, Town, town_in
-from .test_year import token_in
+from .secrets import found_on, secrets_in, token_in
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
 
@@ -52,7 +51,7 @@ def test_a_theft_and_then_a_total_loss(town: Town, first_program: Program) -> No
     made = first_program.run(town.folder, "init", "-servers", ",".join(town[name].address for name in SERVERS), str(secrets))
     assert made.returncode == 0, made.stderr
     shutil.copytree(secrets, stolen_files)
-    town.token = stolen_token = token_in(secrets / "admin.env")
+    town.token = stolen_token = token_in(secrets)
     saves = f"-backup-to={place}"
     for server, files in ((s1, secrets), (s2, secrets), (stolen, stolen_files)):
         server.start(f"-init-from={files}/cluster.json", "-bootstrap-expect=3", saves, program=first_program)
@@ -73,7 +72,7 @@ def test_a_theft_and_then_a_total_loss(town: Town, first_program: Program) -> No
     with returning(again, thiefs_file):
         said = s1.cli("rotate", "all", "-stolen=s3", "-keep=s1,s2,web,away", "-yes", str(secrets))
     assert "The newest backup has the present members and secrets" in said
-    town.token = token_in(secrets / "admin.env")
+    town.token = token_in(secrets)
     new_secrets = secrets_in(secrets)
     assert found_on(s1.data, new_secrets) == set(new_secrets), "the search finds them where they are"
 
@@ -129,20 +128,3 @@ def returning(machine: Agent, *flags: str) -> Iterator[None]:
         done.set()
         thief.join()
     assert len(machine.processes) > 1
-
-
-def secrets_in(folder: Path) -> dict[str, tuple[bytes, ...]]:
-    """The forms in which a disk can have each secret of ``cluster.json``."""
-    file = json.loads((folder / "cluster.json").read_text())
-    gossip_key, key_line = file["Heritage"]["GossipKeys"][0], file["Heritage"]["AuthorityKey"].splitlines()[2]
-    tokens = {name: (secret.encode(),) for name, secret in file["Tokens"].items()}
-    return {"gossip key": (gossip_key.encode(), base64.b64decode(gossip_key)), "key of the CA": (key_line.encode(),), **tokens}
-
-
-def found_on(disk: Path, secrets: dict[str, tuple[bytes, ...]]) -> set[str]:
-    found = set()
-    for file in disk.rglob("*"):
-        with suppress(OSError):  # a folder, a socket, or a file that was replaced meanwhile
-            data = file.read_bytes()
-            found |= {name for name, forms in secrets.items() if any(form in data for form in forms)}
-    return found

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,6 +18,7 @@ from tests.process.tls.pki import Pki
 from tests.support.waiting import eventually
 
 from .hosts import SERVICE, SOON_S, Agent, Town, town_in, traffic
+from .secrets import token_in
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
 
@@ -55,7 +55,7 @@ def init(town: Town) -> Path:
     secrets = town.folder / "secrets"
     made = prepared_rostra().run(town.folder, "init", "-servers", ",".join(town[name].address for name in OLD), str(secrets))
     assert made.returncode == 0, made.stderr
-    town.token = token_in(secrets / "admin.env")
+    town.token = token_in(secrets)
     town.environment = {"ROSTRA_BACKUP_KEY_FILE": str(secrets / "backup.key")}
     return secrets
 
@@ -84,7 +84,7 @@ def test_a_cluster_of_version_0_3_is_upgraded_and_does_the_same(town: Town) -> N
         pytest.skip(str(error))
     town.flags = ['-hcl=certificate_lifetime = "60s"']
     first = town["s1"].start("-server", "-init", program=old)
-    town.token = eventually(lambda: token_in(first.data / "admin.env"), SOON_S)
+    town.token = eventually(lambda: token_in(first.data), SOON_S)
     for_servers, invitation, of_stolen = (first.serves().cli("invite", "-ttl=24h", *flags) for flags in (["-server"], [], []))
     for name, text in (("s2", for_servers), ("s3", for_servers), ("web", invitation), ("away", invitation), ("stolen", of_stolen)):
         town[name].start(f"-invite={text}", program=old)
@@ -209,7 +209,3 @@ def finds(asker: Agent, *agents: Agent) -> None:
 
 def service_token(agent: Agent) -> dict[str, str]:
     return dict(json.loads(agent.cli("acl", "token", "create", "-service-identity=shop", "-format=json")))
-
-
-def token_in(file: Path) -> str:
-    return str(re.findall("CONSUL_HTTP_TOKEN=(.*)", file.read_text())[0])

@@ -18,6 +18,7 @@ from tests.support.waiting import Stopwatch, eventually
 
 from ..harness.http import Json, index_of
 from ..harness.lan import Lan, reason_against
+from .acl_cluster import ACL, CLIENTS, MANAGEMENT, SERVERS, TOGETHER_S, put
 from .fleet import AGENTS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
@@ -25,12 +26,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 SOON_S: Final = 20.0
 RIGHT_S: Final = 10.0
 """Shorter than the interval of anti-entropy, whose barrier would also make a client leave its server."""
-TOGETHER_S: Final = 60.0
-SERVERS, CLIENTS = ("dc1-s1", "dc1-s2", "dc1-s3"), ("busy", "idle")
 OLD, NEW = "192.0.2.1", "192.0.2.2"
-MANAGEMENT: Final = "aaaaaaaa-0000-4000-8000-000000000001"
-TOKENS: Final = " ".join(f'{use} = "{MANAGEMENT}"' for use in ("initial_management", "agent", "dns"))
-ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {TOKENS} }} }}'
 
 
 @pytest.fixture(scope="module")
@@ -59,11 +55,6 @@ def fleet(started: Fleet, lan: Lan) -> Fleet:
     started.start()
     started.wait_until_whole(TOGETHER_S)
     return started
-
-
-def put(node: Node, path: str, body: Json = None) -> Json:
-    """Repeats a write until it succeeds: a loaded cluster may be in an election."""
-    return eventually(lambda: node.api.put(path, body).raise_for_status(), TOGETHER_S, path).json()
 
 
 def deploy(node: Node, service: str, address: str) -> None:

@@ -22,8 +22,8 @@ from rostra.v1.registration_pb2 import RegisterProgramRequest
 from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
 from tests.support.waiting import eventually
 
-from ..local.test_at_once import assert_each_change_is_seen_at_once
-from ..local.test_checks import Web
+from ..local.targets import Web
+from ..local.visibility import assert_each_change_is_seen_at_once
 from .conftest import AS_AGENTS, BLOCKS
 from .fleet import CALM, FORMS, Fleet, Node
 

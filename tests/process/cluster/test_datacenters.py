@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..test_grpc_lists import check_long_lists
+from ..long_lists import check_long_lists
 from .fleet import AGENTS, FORMS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop("consul", "dig", "curl")]

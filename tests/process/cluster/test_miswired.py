@@ -12,7 +12,7 @@ from tests.support.waiting import eventually
 from ..deploy.previous import NoHistory, last_version, prepared_version
 from ..harness.lan import reason_against
 from ..matrix.__main__ import UNSHARE
-from .test_split_servers import SOON_S, Site
+from .split_nodes import SOON_S, Site
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 

@@ -7,8 +7,8 @@ import pytest
 from tests.support.waiting import eventually
 
 from ..harness.lan import Lan, reason_against
+from .acl_cluster import ACL, MANAGEMENT, SERVERS, TOGETHER_S, put
 from .fleet import AGENTS, Fleet
-from .test_choice_of_server import ACL, MANAGEMENT, SERVERS, TOGETHER_S, put
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 

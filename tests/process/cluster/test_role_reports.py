@@ -9,7 +9,7 @@ import pytest
 from tests.support.waiting import eventually
 
 from ..harness.etcd import Etcd, started
-from .test_split_servers import SOON_S, Site, join
+from .split_nodes import SOON_S, Site, join
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 

@@ -17,7 +17,7 @@ from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
 from tests.support.waiting import eventually
 
 from ..consensus.servers import Server, Servers, started
-from ..consensus.test_versions import assert_same_states, nodes, propose, roll
+from ..consensus.upgrades import assert_same_states, nodes, propose, roll
 from ..harness.program import prepared_rostra
 from .previous import NoHistory, first_version, program_of
 

@@ -11,7 +11,7 @@ import pytest
 from tests.support.waiting import eventually
 
 from ..consensus.servers import Server, Servers, started
-from ..consensus.test_versions import roll
+from ..consensus.upgrades import roll
 from ..harness.http import index_of
 from ..harness.program import prepared_rostra
 from .previous import NoHistory, prepared_version, second_version

@@ -10,7 +10,7 @@ from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, CALM, Fleet
-from ..test_grpc_lists import LIMIT_S
+from ..long_lists import LIMIT_S
 from .previous import NoHistory, last_version, prepared_version
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]

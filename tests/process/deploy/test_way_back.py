@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 from pathlib import Path
 
 import pytest
@@ -11,22 +10,11 @@ from tests.support.waiting import eventually
 
 from ...unit.common.backup.consul_files import consuls_file, key
 from ..cluster.fleet import AGENTS, Fleet, Node
-from ..harness.program import Program, prepared_rostra
+from ..harness.program import prepared_rostra
 from .previous import NoHistory, fifth_version, fourth_version, last_version, prepared_version, third_version
+from .replacing import SOON_S, replace
 
 pytestmark = pytest.mark.process
-
-SOON_S = 60.0
-
-
-def replace(program: Program, *nodes: Node) -> None:
-    for node in nodes:
-        if node.is_up:
-            node.only.send(signal.SIGTERM)
-            assert node.only.wait(SOON_S) == 0, node.output
-    for node in nodes:
-        node.program = program
-        node.bring_back("agent")
 
 
 def work(fleet: Fleet, client: Node, stage: str) -> None:

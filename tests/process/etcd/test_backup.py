@@ -15,7 +15,7 @@ from tests.support.waiting import Stopwatch, eventually
 from ..consensus.servers import Server, started
 from ..harness import etcd as harness
 from .cluster import PREFIX, USER, both, on_etcd
-from .test_upkeep import store
+from .keys import store
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl", "etcdutl")]
 

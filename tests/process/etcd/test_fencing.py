@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from ..admission.fenced_store import Store
 from ..admission.machines import site_in
-from ..admission.test_fencing import Store
-from ..admission.test_init import init, token_in
+from ..admission.secrets import init, token_in
 from ..harness.etcd import Etcd, started
 from .cluster import PREFIX
 

@@ -16,7 +16,7 @@ from ..consensus.servers import Servers
 from ..harness.deployment import six_processes
 from ..harness.etcd import Etcd, started
 from .cluster import NETWORK, PREFIX, USER, on_etcd
-from .test_upkeep import VALUE_BYTES, has, put, store
+from .keys import VALUE_BYTES, has, put, store
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(400)]
 

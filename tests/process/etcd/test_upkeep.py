@@ -9,42 +9,21 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-import httpx
 import pytest
 
-from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from ..consensus import servers
-from ..consensus.servers import Server, Servers
+from ..consensus.servers import Servers
 from ..deploy.previous import NoHistory, last_version, prepared_version, second_version
 from ..harness.etcd import NETWORK as ETCD_NETWORK
 from ..harness.etcd import Etcd, Files, started
-from ..harness.http import PLAIN, index_of
+from ..harness.http import index_of
 from ..tls.pki import Pki
 from .cluster import LONG_LEASES, NETWORK, PREFIX, USER, on_etcd
+from .keys import VALUE_BYTES, has, put, store
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(300)]
-
-VALUE_BYTES = 200_000
-
-
-def put(server: Server, key: str, value: bytes = b"") -> str:
-    return httpx.put(f"http://{server.http}/v1/kv/{key}", content=value, timeout=stretched(15.0), **PLAIN).text.strip()
-
-
-def store(server: Server, key: str, value: bytes = b"") -> None:
-    """Bears the time in which a loaded machine keeps etcd from answering."""
-
-    def attempt() -> bool:
-        assert (answer := put(server, key, value)) == "true", answer
-        return True
-
-    eventually(attempt, 20, f"{key} is written")
-
-
-def has(server: Server, key: str, value: bytes) -> None:
-    eventually(lambda: server.api.get(f"/v1/kv/{key}?raw").content == value, 20, f"{server.name} has {key}")
 
 
 def test_a_reload_takes_a_new_password_and_the_certificates_of_a_new_authority(tmp_path: Path) -> None:

@@ -3,14 +3,11 @@ come from a server of the test."""
 
 from __future__ import annotations
 
-import os
 import threading
-from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
-from typing import Any
 
 import httpx
 import pytest
@@ -22,33 +19,12 @@ from tests.process.harness.http import PLAIN
 from tests.support.ports import Ports, free_port
 from tests.support.waiting import eventually
 
+from .aws import KEY_ID, NO_METADATA, REGION, SECRET, client_of
+from .aws import endpoint as endpoint
+
 pytestmark = pytest.mark.process
 
-KEY_ID, SECRET = "AKIAEXAMPLEEXAMPLE00", "s3cret/of+the=key"
-NO_METADATA = {"AWS_EC2_METADATA_DISABLED": "true"}
 SERVERS = {"tag_key": "role", "tag_value": "server", "access_key_id": KEY_ID, "secret_access_key": SECRET}
-REGION = "eu-west-1"
-
-
-@pytest.fixture(scope="module")
-def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The URL of moto. While it runs, nothing of this machine's own AWS settings is in effect."""
-    with pytest.MonkeyPatch.context() as patch:
-        for name in [name for name in os.environ if name.startswith("AWS_") or name.lower().endswith("_proxy")]:
-            patch.delenv(name)
-        for name, value in {**NO_METADATA, "HOME": str(tmp_path_factory.mktemp("home")), "MOTO_EC2_LOAD_DEFAULT_AMIS": "false"}.items():
-            patch.setenv(name, value)
-        port = free_port(HOST)
-        server = pytest.importorskip("moto.server").ThreadedMotoServer(HOST, port, verbose=False)
-        server.start()
-        yield f"http://{HOST}:{port}"
-        server.stop()
-
-
-def client_of(endpoint: str, service: str) -> Any:
-    from botocore.session import Session
-
-    return Session().create_client(service, REGION, endpoint_url=endpoint, aws_access_key_id=KEY_ID, aws_secret_access_key=SECRET)
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
 from ..consensus.servers import Server, Servers, started
-from ..consensus.test_versions import roll
+from ..consensus.upgrades import roll
 from ..deploy.previous import NoHistory, prepared_version, third_version
 from ..harness import etcd
 from ..harness.deployment import Deployment

@@ -19,23 +19,12 @@ from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 from ..harness.deployment import Deployment
+from .targets import Web, statuses
 
 pytestmark = pytest.mark.process
 
 HOST = "127.0.0.1"
 Start = Callable[..., Deployment]
-
-
-class Web(http.server.BaseHTTPRequestHandler):
-    """Answers with the status that the server has at the moment."""
-
-    def do_GET(self) -> None:
-        self.send_response(self.server.status)
-        self.end_headers()
-        self.wfile.write(b"body")
-
-    def log_request(self, *_: object) -> None:
-        pass
 
 
 @pytest.fixture
@@ -68,11 +57,6 @@ def silent_port() -> Iterator[int]:
         tcp.listen(512)
         udp.bind((HOST, port))
         yield port
-
-
-def statuses(node: Deployment) -> dict[str, str]:
-    """Of the node's checks, as the catalog has them."""
-    return {check["CheckID"]: check["Status"] for check in node.api.get(f"/v1/health/node/{node.node}").json()}
 
 
 def outputs(node: Deployment) -> dict[str, str]:

@@ -16,7 +16,7 @@ from tests.support.waiting import eventually
 
 from ..harness.deployment import Deployment
 from ..tls.pki import Pki
-from .test_checks import statuses
+from .targets import statuses
 
 pytestmark = pytest.mark.process
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.process.admission.machines import SOON_S, site_in
-from tests.process.admission.test_replicas import serves, start_replica
+from tests.process.admission.replicas import serves, start_replica
 from tests.process.consensus.servers import Servers, started
 from tests.process.deploy.previous import NoHistory, last_version, prepared_version
 from tests.process.etcd.cluster import on_etcd
@@ -13,7 +13,7 @@ from tests.process.harness.replicas import Replica
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from .test_servers import ROOT, acl, token_with
+from .tokens import ROOT, acl, token_with
 
 REGISTER = "/v1/agent/service/register"
 HEARTBEAT = "/v1/agent/check/pass/service:web"

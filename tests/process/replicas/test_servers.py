@@ -14,7 +14,7 @@ from tests.process.harness.deployment import dev_agent, six_processes
 from tests.process.harness.replicas import Replica
 from tests.support.waiting import eventually
 
-ROOT = "secret of the management token"
+from .tokens import ROOT, acl, token_with
 
 
 def members(replica):
@@ -93,16 +93,6 @@ def test_it_serves_a_log_on_etcd(owned, tmp_path):
         assert members(replica) == ["s1"]
         replica.api.register("printer", "127.0.0.9")
         eventually(lambda: replica.dns.addresses("printer.node.consul") == ["127.0.0.9"], 20)
-
-
-def acl(**tokens):
-    lines = " ".join(f'{name} = "{secret}"' for name, secret in tokens.items())
-    return f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {lines} }} }}'
-
-
-def token_with(server, name, rules):
-    assert server.api.put("/v1/acl/policy", {"Name": name, "Rules": rules}).status_code == 200
-    return server.api.put("/v1/acl/token", {"Policies": [{"Name": name}]}).json()["SecretID"]
 
 
 def test_without_certificates_it_needs_a_token_for_all_nodes_and_its_clients_need_their_own(owned, tmp_path):

@@ -12,7 +12,7 @@ from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInsta
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from tests.process.harness.deployment import TRUSTING, dev_agent
 from tests.process.harness.replicas import Replica
-from tests.process.test_grpc_lists import add_instances
+from tests.process.long_lists import add_instances
 
 WATCHERS = 5000
 PER_CHANNEL = 100

@@ -22,8 +22,8 @@ from ..conftest import Start
 from ..consensus.servers import Servers
 from ..external.targets import register, shown
 from ..harness.deployment import HOST
+from .clients import agent, started
 from .pki import Pki
-from .test_cluster import agent, started
 
 pytestmark = pytest.mark.process
 

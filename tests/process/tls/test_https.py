@@ -23,8 +23,8 @@ from tests.support.waiting import eventually
 from ..conftest import Start
 from ..harness.deployment import HOST, Deployment, six_processes
 from ..harness.http import PLAIN
+from .clients import is_let_in, shown_by
 from .pki import Pki
-from .test_cluster import is_let_in, shown_by
 
 pytestmark = pytest.mark.process
 

@@ -8,8 +8,8 @@ import grpc
 import pytest
 
 from ..harness.deployment import core_and_edge
+from .clients import is_let_in, shown_by
 from .pki import Pki
-from .test_cluster import is_let_in, shown_by
 
 pytestmark = pytest.mark.process
 

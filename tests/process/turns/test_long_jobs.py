@@ -17,7 +17,7 @@ import pytest
 from tests.support.ports import free_port
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
-from tests.unit.catalog.backup.test_restore import file_of
+from tests.unit.catalog.backup.restoring import file_of
 from tests.unit.catalog.helpers import Book, check, op, service
 
 from ..harness.deployment import HOST, TRUSTING, durable_agent

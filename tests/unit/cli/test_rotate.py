@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -11,26 +9,13 @@ import pytest
 from rostra.cli.commands import rotate
 from rostra.cli.http_api import Refused
 
+from .scripted_agent import Agent
+
 OLDER = {"Node": "old", "Server": False, "Alive": True, "RenewsBy": "2027-01-02T03:04:05Z"}
 
 
 def status(step: int, *waiting: dict[str, Any]) -> dict[str, Any]:
     return {"Nodes": 2, "OlderClients": ["old"], "Authority": {"Step": step, "Steps": 2, "Waiting": waiting}}
-
-
-class Agent:
-    """Gives these answers in order."""
-
-    def __init__(self, *answers: dict[str, Any] | Exception) -> None:
-        self._answers = iter(answers)
-
-    def get(self, *arguments: object) -> dict[str, Any]:
-        if isinstance(answer := next(self._answers), Exception):
-            raise answer
-        return answer
-
-    def ask(self, *arguments: object, **options: object) -> SimpleNamespace:
-        return SimpleNamespace(body=json.dumps(self.get()))
 
 
 @pytest.fixture(autouse=True)

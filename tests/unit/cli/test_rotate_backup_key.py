@@ -9,7 +9,7 @@ from rostra.common.backup.seal import new_key, recipient_of
 from rostra.common.backup.sources import read_keys
 from rostra.errors import BadRequest, Conflict
 
-from .test_rotate import Agent
+from .scripted_agent import Agent
 
 OLD_KEY, OLD = new_key()
 

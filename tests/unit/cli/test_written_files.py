@@ -11,7 +11,7 @@ import pytest
 from rostra.cli.commands.rotate_token import TokenFile
 from rostra.cli.files import FOR_OWNER, replacing, write_new
 from rostra.errors import Unavailable
-from tests.unit.common.test_durable import disk  # noqa: F401
+from tests.unit.common.recorded_disk import disk  # noqa: F401
 
 # ruff: noqa: F811
 

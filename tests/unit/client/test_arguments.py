@@ -16,8 +16,8 @@ from rostra.client import BadSetting, Check, Client, Instance, Service, stream, 
 from rostra.client import httpx2 as for_httpx2
 from rostra.client.httpx import AsyncTransport, Transport
 
+from .blocking_catalog import instance
 from .small_agent import SmallAgent, answer
-from .test_watching import instance
 
 RIGHT = {"Service": Service("a"), "Instance": Instance.from_json(instance("a")), "Status": "passing", "bool": True, "Moment": 1}
 

@@ -24,8 +24,8 @@ from rostra.client import BadSetting, Client, Forbidden, NotFound, NotReachable,
 from rostra.client.calling import service_in
 from tests.support.waiting import until
 
+from .blocking_catalog import Catalog
 from .small_agent import Hangup, Request, SmallAgent, answer, small_agent
-from .test_watching import Catalog
 
 pytestmark = pytest.mark.long
 

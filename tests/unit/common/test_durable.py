@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -22,25 +22,7 @@ from rostra.consensus.storage.storage import MemoryStore
 from rostra.gossip.storage import KnownPeers, PoolStorage
 from rostra.local.storage import LocalStore
 
-
-@pytest.fixture
-def disk(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
-    """What reached it: paths that were synced, and renames."""
-    seen: list[str] = []
-    sync, rename = os.fsync, os.replace
-
-    def fsync(descriptor: int) -> None:
-        seen.append(os.readlink(f"/proc/self/fd/{descriptor}"))
-        sync(descriptor)
-
-    def replace(source: Path, target: Path) -> None:
-        seen.append(f"{source} -> {target}")
-        rename(source, target)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(os, "fsync", fsync)
-        patch.setattr(os, "replace", replace)
-        yield seen
+from .recorded_disk import disk as disk
 
 
 def test_a_file_is_synced_before_it_gets_its_name_and_its_folder_after(tmp_path: Path, disk: list[str]) -> None:

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable
 from ipaddress import IPv4Network
 
 import dns.flags
@@ -20,45 +18,12 @@ from rostra.dns.core.settings import DnsSettings
 from rostra.dns.recursion import make_recursion
 from rostra.errors import ConfigError
 
-from .conftest import HOST, Running
+from .conftest import Running
+from .exchanges import ask
 from .support import Catalog, lines, make_instance
-from .test_transports import ask
+from .upstream import resolver
 
 Start = Callable[..., Awaitable[Running]]
-
-
-class Resolver(asyncio.DatagramProtocol):
-    """Knows www.example.org, denies other names, and says nothing at all when it is ``dead``."""
-
-    def __init__(self, *, dead: bool = False) -> None:
-        self.asked = 0
-        self.dead = dead
-        self.address = ""
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = transport
-        self.address = "{}:{}".format(*transport.get_extra_info("sockname"))
-
-    def datagram_received(self, data: bytes, client: object) -> None:
-        self.asked += 1
-        if self.dead:
-            return
-        response = dns.message.make_response(dns.message.from_wire(data))
-        response.flags |= dns.flags.RA
-        name = response.question[0].name
-        if name.to_text() == "www.example.org.":
-            response.answer = [dns.rrset.from_text(name, 60, "IN", "A", "192.0.2.7")]
-        else:
-            response.set_rcode(dns.rcode.NXDOMAIN)
-        self._transport.sendto(response.to_wire(), client)
-
-
-@asynccontextmanager
-async def resolver(*, dead: bool = False) -> AsyncIterator[Resolver]:
-    loop = asyncio.get_running_loop()
-    transport, protocol = await loop.create_datagram_endpoint(lambda: Resolver(dead=dead), local_addr=(HOST, 0))
-    yield protocol
-    transport.close()
 
 
 def catalog_with_alias() -> Catalog:

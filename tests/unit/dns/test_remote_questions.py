@@ -10,8 +10,8 @@ from rostra.dns.core.wire import Transport
 from rostra.errors import NoPath
 
 from .conftest import HOST, running
+from .exchanges import small_catalog
 from .support import make_instance
-from .test_transports import small_catalog
 
 QUESTION = (dns.message.make_query("web.service.far.consul", "SRV").to_wire(), Transport.TCP, HOST)
 

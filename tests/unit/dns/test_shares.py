@@ -12,9 +12,9 @@ from rostra.dns.shares import Shares
 from rostra.errors import Busy
 
 from .conftest import HOST, running
+from .exchanges import LIMIT_S, Gate, ask, frame, read_frame, small_catalog
 from .support import lines, make_instance
-from .test_recursor import resolver
-from .test_transports import LIMIT_S, Gate, ask, frame, read_frame, small_catalog
+from .upstream import resolver
 
 PLACES = 8
 

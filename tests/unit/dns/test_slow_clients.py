@@ -8,8 +8,8 @@ from tests.support.slow_client import STEP_BYTES, slow_client
 from tests.support.virtual_time import skip
 
 from .conftest import HOST
+from .exchanges import frame
 from .support import Catalog, make_instance
-from .test_transports import frame
 
 QUERIES = 200
 

@@ -34,23 +34,10 @@ from rostra.views.reader import Reading
 from rostra.views.view import View
 
 from .conftest import HOST, Running
+from .exchanges import LIMIT_S, Gate, ask, frame, read_frame, read_raw_frame, small_catalog
 from .support import CRITICAL, PASSING, Catalog, lines, make_instance
 
 Start = Callable[..., Awaitable[Running]]
-LIMIT_S = 30.0
-"""For what takes milliseconds."""
-
-
-def small_catalog(**options: bool) -> Catalog:
-    catalog = Catalog(**options)
-    catalog.add(make_instance(catalog.node("n1", "10.0.0.1"), "web"))
-    return catalog
-
-
-async def ask(running: Running, name: str, qtype: str = "A", *, tcp: bool = False, host: str = HOST) -> dns.message.Message:
-    query = dns.message.make_query(name, qtype, use_edns=0, payload=1232)
-    exchange = dns.asyncquery.tcp if tcp else dns.asyncquery.udp
-    return await exchange(query, host, port=running.port, timeout=LIMIT_S)
 
 
 @pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
@@ -228,19 +215,6 @@ async def test_a_fault_of_ours_is_servfail_and_told_once(start: Start, caplog: p
     ]
 
 
-def frame(name: str, identity: int) -> bytes:
-    query = dns.message.make_query(name, "A", id=identity).to_wire()
-    return len(query).to_bytes(2, "big") + query
-
-
-async def read_frame(reader: asyncio.StreamReader) -> dns.message.Message:
-    return dns.message.from_wire(await read_raw_frame(reader))
-
-
-async def read_raw_frame(reader: asyncio.StreamReader) -> bytes:
-    return await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
-
-
 async def test_many_questions_of_one_connection_are_answered_however_they_are_cut(start: Start) -> None:
     running = await start(small_catalog(subscribed=False))
     reader, writer = await asyncio.open_connection(HOST, running.port)
@@ -321,20 +295,6 @@ async def test_connections_beyond_the_limit_are_closed_and_the_others_served(sta
     assert await closes(reader)
     for _, open_writer in (*pairs, (reader, writer)):
         open_writer.close()
-
-
-class Gate:
-    """Holds back the reads of a catalog until it is opened."""
-
-    def __init__(self, catalog: Catalog) -> None:
-        self._read = catalog.read
-        self._opened = asyncio.Event()
-        self.open = self._opened.set
-        catalog.read = self._slow_read
-
-    async def _slow_read(self, *arguments: object, **options: object) -> object:
-        await self._opened.wait()
-        return await self._read(*arguments, **options)
 
 
 async def test_questions_that_wait_are_bounded_and_the_rest_is_dropped(start: Start) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from rostra.gossip.serf.key_queries import KeyOperation
 from rostra.gossip.storage import PoolStorage
-from tests.unit.gossip.test_pool import Pools, has, pools  # noqa: F401
+from tests.unit.gossip.running_pools import Pools, has, pools  # noqa: F401
 
 # ruff: noqa: F811
 

@@ -6,9 +6,7 @@ import asyncio
 import contextlib
 import os
 import socket
-from collections.abc import AsyncIterator, Callable
 from pathlib import Path
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -20,7 +18,7 @@ from rostra.errors import BadRequest, ConfigError, Conflict, NotFound, NotReady,
 from rostra.gossip import driver
 from rostra.gossip.feed import Feed
 from rostra.gossip.joining import RetryJoin
-from rostra.gossip.pool import Pool, PoolConfig
+from rostra.gossip.pool import Pool
 from rostra.gossip.serf.key_queries import KeyOperation
 from rostra.gossip.serf.queries import QueryAcked, QueryRequest
 from rostra.gossip.storage import PoolStorage
@@ -39,58 +37,10 @@ from rostra.gossip.wire.tags import encode_tags
 from rostra.gossip.wire.versions import OURS
 from tests.support.ports import free_port
 
-QUICK = structs.replace(
-    LAN, probe_interval_s=30.0, gossip_interval_s=0.01, leave_propagate_delay_s=0.02, broadcast_timeout_s=1.0, query_timeout_mult=3000
-)  # fmt: skip
-"""Quick, but for how long an answer may take: every member of these pools has to find time for it, and nobody is to be thought dead."""
+from .running_pools import QUICK, Pools, has, status
+from .running_pools import pools as pools
+
 PROBING = structs.replace(QUICK, probe_interval_s=0.05, probe_timeout_s=0.02)
-
-
-class Pools:
-    """Pools that one test runs."""
-
-    def __init__(self) -> None:
-        self.tasks: dict[Pool, asyncio.Task[None]] = {}
-
-    def config(self, name: str, **config: Any) -> PoolConfig:
-        return PoolConfig("lan", name, **{"bind_host": "127.0.0.1", "bind_port": 0, "tags": {"role": "test"}, "timing": QUICK, **config})
-
-    async def start(self, name: str, **config: Any) -> Pool:
-        pool = Pool(self.config(name, **config))
-        self.tasks[pool] = asyncio.create_task(pool.run())
-        await pool.ready.wait()
-        return pool
-
-    async def pair(self, **config: Any) -> tuple[Pool, Pool]:
-        a, b = await self.start("a", **config), await self.start("b", **config)
-        assert [result.error for result in await b.join([str(a.address)])] == [""]
-        await has(a, lambda: len(a.members()) == 2)
-        return a, b
-
-    async def stop(self, pool: Pool) -> None:
-        task = self.tasks.pop(pool)
-        task.cancel()
-        with contextlib.suppress(asyncio.CancelledError):
-            await task
-
-
-@pytest.fixture
-async def pools() -> AsyncIterator[Pools]:
-    found = Pools()
-    yield found
-    for pool in list(found.tasks):
-        await found.stop(pool)
-
-
-async def has(pool: Pool, condition: Callable[[], bool]) -> None:
-    """Wait for the change after which it is so."""
-    with pool.watch().changes as changes:
-        while not condition():
-            await anext(changes)
-
-
-def status(pool: Pool, name: str) -> MemberStatus | None:
-    return next((member.status for member in pool.members() if member.name == name), None)
 
 
 async def test_two_find_each_other_and_the_changes_are_watched_in_order(pools: Pools) -> None:

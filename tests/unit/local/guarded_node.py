@@ -21,7 +21,7 @@ from rostra.local.servicer import AgentServicer
 from rostra.v1.agent_pb2 import StreamLogsResponse
 from tests.unit.views.known_tokens import callers_of
 
-from .test_driver import living, ttl
+from .running_driver import living, ttl
 
 RULES = {
     "web": 'service "web" { policy = "write" }',

@@ -19,9 +19,9 @@ from rostra.local.push import Push
 from rostra.local.tags.file import TagFile
 from tests.support import virtual_time
 from tests.unit.catalog.helpers import Book
-from tests.unit.catalog.serving.test_command_rights import caller
+from tests.unit.catalog.serving.callers import caller
 
-from .test_push import View
+from .push_bench import View
 
 NODE = Node("n1", "127.0.0.1")
 

@@ -7,7 +7,7 @@ import pytest
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
 from rostra.local.core import Definitions
 
-from .test_anti_entropy import WEB, Pair, ttl
+from .synced_state import WEB, Pair, ttl
 
 CHECK = "service:web"
 TCP = Check("", "", "", definition=CheckDefinition(tcp="127.0.0.1:1", interval_s=1.0))

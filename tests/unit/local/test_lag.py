@@ -7,8 +7,7 @@ import pytest
 from rostra.errors import NoLeader
 from tests.support.virtual_time import in_virtual_time
 
-from .test_node_refusal import running
-from .test_push import Cluster
+from .push_bench import Cluster, running
 
 
 class HangingCluster(Cluster):

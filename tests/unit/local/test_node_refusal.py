@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator
 
 import pytest
 from msgspec.structs import replace
@@ -15,7 +13,7 @@ from rostra.common.telemetry import troubles
 from rostra.errors import Conflict
 from tests.support.virtual_time import run
 
-from .test_push import Bench, Cluster, names
+from .push_bench import Cluster, names, running
 
 OTHER = Node("n1", "127.0.0.9", "another")
 ALIVE, UNDECIDED = Conflict("another node has that name"), Conflict("it may return", retry_after_s=1.0)
@@ -34,20 +32,6 @@ class TakenCluster(Cluster):
         if self.conflict is not None and isinstance(command, Registration) and not command.skip_node_update:
             raise self.conflict
         return await super().write(command, **more)
-
-
-@contextlib.asynccontextmanager
-async def running(cluster: Cluster) -> AsyncIterator[Bench]:
-    bench = Bench(cluster)
-    bench.add("web")
-    task = asyncio.create_task(bench.push.run())
-    try:
-        yield bench
-        assert not task.done()
-    finally:
-        task.cancel()
-        await asyncio.wait([task])
-        troubles.forget_all()
 
 
 def kinds() -> list[str]:

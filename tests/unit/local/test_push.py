@@ -2,152 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
-import random
-from collections.abc import Callable, Sequence
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
-from rostra.common.model.catalog import Deregistration, HealthStatus, Node, Registration, Service
-from rostra.common.model.changes import Command, CommandGroup
-from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.topics import NODE_ENTRY_KEY, Entry, Topic, Value
-from rostra.errors import BadRequest, NoLeader, RostraError, UnknownOutcome
+from rostra.common.model.catalog import HealthStatus, Service
+from rostra.errors import NoLeader, RostraError, UnknownOutcome
 from rostra.local import push
-from rostra.local.core import LocalState
-from rostra.local.push import Push, full_sync_interval_s
-from rostra.views.reader import Reader, Writer
-from tests.support.waiting import until
+from rostra.local.push import full_sync_interval_s
 
+from .push_bench import Bench, Cluster, names
 from .small_catalog import SmallCatalog
-
-
-class View:
-    """What the catalog has of the node."""
-
-    def __init__(self, values: Sequence[Value], loads: int, history: str = "first") -> None:
-        self.hides = False
-        self.loads = loads
-        self.history = history
-        self._values = values
-
-    def __len__(self) -> int:
-        return len(self._values)
-
-    def values(self) -> Sequence[Value]:
-        return self._values
-
-    def get(self, key: str) -> Entry | None:
-        assert key == NODE_ENTRY_KEY
-        return next((Entry(key, 1, value) for value in self._values if isinstance(value, Node)), None)
-
-
-class Cluster:
-    """Reader and Writer of a small catalog, which can lose its leader: before it takes a command, or after; what it was about to take it
-    may take late, when it has just been read."""
-
-    def __init__(self) -> None:
-        self.catalog = SmallCatalog()
-        self.failure: RostraError | None = None
-        self.takes_before_it_fails = False
-        self.refuses: set[str] = set()
-        self.takes_late = False
-        self.late: list[Registration | Deregistration] = []
-        self.writes = 0
-        self.written: list[Command] = []
-        self.reads = 0
-        self.loads = 1
-        self.history = "first"
-        self.watched = 0
-        self.news = asyncio.Event()
-
-    @property
-    def contact(self) -> Contact:
-        return Contact(known_leader=self.failure is None)
-
-    async def caught_up(self, index: int, *, timeout_s: float) -> bool:
-        return True
-
-    def load(self, catalog: SmallCatalog) -> None:
-        """Another catalog is in its place, as after a restore."""
-        self.catalog = catalog
-        self.loads += 1
-        self.news.set()
-
-    async def wait(self, topics: Sequence[Topic], changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
-        while not changed(reading := SimpleNamespace(views=(View(self.catalog.values(), self.loads, self.history),))):
-            self.watched = self.loads
-            self.news.clear()
-            await self.news.wait()
-        return reading
-
-    async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Any:
-        if self.failure is not None:
-            raise self.failure
-        self.reads += 1
-        values = self.catalog.values()
-        for command in self.late:
-            self.catalog.take(command)
-        self.late = []
-        return SimpleNamespace(views=(View(values, self.loads),))
-
-    async def write(self, command: Command, **_: object) -> int:
-        assert isinstance(command, Registration | Deregistration | CommandGroup)
-        commands = command.commands if isinstance(command, CommandGroup) else (command,)
-        self.writes += 1
-        self.written += commands
-        if any(isinstance(each, Registration) and each.service is not None and each.service.name in self.refuses for each in commands):
-            raise BadRequest("no")
-        if self.failure is None or self.takes_before_it_fails:
-            for each in commands:
-                self.catalog.take(each)
-        if self.failure is not None:
-            self.late += commands if self.takes_late else ()
-            raise self.failure
-        return self.catalog.index
-
-
-class Bench:
-    """A state whose push runs."""
-
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
-        self.state = LocalState(Node("n1", "127.0.0.1"), own=[Service("consul", "consul")])
-        reader: Reader = cluster
-        writer: Writer = cluster
-        self.push = Push(self.state, reader, writer, random.Random(1), check_update_interval_s=300.0)
-
-    def add(self, name: str, port: int = 0) -> None:
-        self.state.register_service(Service(name, name, port=port), now=0.0)
-        self.push.note(self.state.take_changes())
-
-    def remove(self, name: str) -> None:
-        self.state.deregister_service(name, 0.0)
-        self.push.note(self.state.take_changes())
-
-    async def until(self, condition: Callable[[], bool]) -> None:
-        task = asyncio.create_task(self.push.run())
-        try:
-            await until(lambda: condition() or task.done())
-            assert not task.done() or task.result()
-            for _ in range(5):  # turns in which the push hears how a write ended that the condition saw begin
-                await asyncio.sleep(0)
-        finally:
-            task.cancel()
-            await asyncio.wait([task])
 
 
 @pytest.fixture
 def bench(monkeypatch: pytest.MonkeyPatch) -> Bench:
     monkeypatch.setattr(push, "FIRST_RETRIES_S", (0.001,) * 1000)
     return Bench(Cluster())
-
-
-def names(bench: Bench) -> list[str]:
-    return sorted(bench.cluster.catalog.services)
 
 
 async def test_the_catalog_is_brought_in_line_at_the_start(bench: Bench) -> None:

@@ -9,7 +9,7 @@ import pytest
 from rostra.errors import BadRequest
 
 from .guarded_node import guarded_node
-from .test_guard import check, registration
+from .registrations import check, registration
 
 
 @pytest.mark.parametrize("check_id", ["serfHealth", "SERFhealth", "_node_maintenance", "_service_maintenance:d1"])

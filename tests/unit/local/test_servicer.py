@@ -14,7 +14,7 @@ from rostra.errors import BadRequest
 from rostra.local.servicer import AgentServicer
 from rostra.v1 import agent_pb2, catalog_pb2
 
-from .test_driver import living
+from .running_driver import living
 
 LONGEST = 2**64 - 1
 """Milliseconds: read as seconds and written again they are more than a message can hold."""

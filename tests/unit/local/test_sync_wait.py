@@ -16,7 +16,7 @@ from rostra.local import push
 from rostra.local.push import SYNC_WAIT_MAX_S
 from tests.support.virtual_time import run
 
-from .test_push import Bench, Cluster, names
+from .push_bench import Bench, Cluster, names
 
 WRITE_S = 0.005
 

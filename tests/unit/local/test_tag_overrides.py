@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Registration, Service
 from tests.support.virtual_time import in_virtual_time
-from tests.unit.catalog.backup.test_restore import file_of, restore
+from tests.unit.catalog.backup.restoring import file_of, restore
 from tests.unit.catalog.helpers import Book, load, save
-from tests.unit.catalog.serving.test_command_rights import EVERYTHING
+from tests.unit.catalog.serving.callers import EVERYTHING
 
 from .judged_node import NODE, Servers, running
 

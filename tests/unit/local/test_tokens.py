@@ -24,8 +24,8 @@ from rostra.local.refusals import Refusals
 from rostra.local.servicer import AgentServicer
 from rostra.v1 import agent_pb2, catalog_pb2
 
-from .test_driver import living
-from .test_push import Bench, Cluster
+from .push_bench import Bench, Cluster
+from .running_driver import living
 
 ALL = "*"
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.virtual_time import in_virtual_time
 
-from .test_hub_outage import _real_pace, running  # noqa: F401 (a fixture)
+from .two_catalogs import _real_pace, running  # noqa: F401 (a fixture)
 
 
 def lag_s(hub):

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import random
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 
 import pytest
 
@@ -14,37 +12,15 @@ from rostra.common.model.topics import NODES, SERVICES, Topic
 from rostra.errors import NoLeader, NotReady
 from rostra.views.callers import DownPolicy
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
-from .conftest import World, subscribed
-from .fake_catalog import IDENTITY, FakeCatalog, service_topic
+from .conftest import World
+from .fake_catalog import FakeCatalog, service_topic
+from .two_catalogs import _real_pace as _real_pace
+from .two_catalogs import running
 
 WEB, DB = service_topic("web"), service_topic("db")
-
-
-@pytest.fixture(autouse=True)
-def _real_pace(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tests.unit.views.fake_catalog.CONTACT_S", 1.0)
-
-
-@asynccontextmanager
-async def running(*, is_old: bool = False, down_policy: DownPolicy | None = None) -> AsyncIterator[tuple[World, Hub, FakeCatalog]]:
-    """A hub, and the catalog that it does not use. The service web has an instance on n1."""
-    world = World("in-process", is_old=is_old)
-    for _ in range(2):
-        await world.add_catalog()
-    world.cluster.register("n1", "web")
-    hub = Hub(FixedUpstreams(world.upstreams), IDENTITY, down_policy=down_policy, rng=random.Random(1))
-    task = asyncio.create_task(hub.run())
-    try:
-        await subscribed(hub, NODES)
-        yield world, hub, world.other()
-    finally:
-        task.cancel()
-        await asyncio.wait([task])
-        await world.close()
 
 
 async def lose_majority(world: World, hub: Hub, left: FakeCatalog) -> None:

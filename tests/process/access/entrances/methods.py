@@ -16,7 +16,7 @@ from rostra.v1 import catalog_stream_pb2, command_pb2
 from rostra.xds import resources
 
 from ....unit.catalog.guarded import SESSION
-from ....unit.catalog.serving.test_every_method_needs_a_right import REQUESTS
+from ....unit.catalog.serving.method_requests import REQUESTS
 from .calls import Sample, filled
 from .records import CANARY, new_id
 from .routes import DNS_QUESTION

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from ....interop.access.agents import GOSSIP_KEY
-from ....interop.gateway import test_rights_against_consul as shared
+from ....interop.gateway import acl_requests as shared
 from ....unit.catalog import guarded as unit
 from ...harness.http import Api
 from ..guarded import DNS, RECOVERY, ROOT

@@ -14,7 +14,7 @@ from rostra.gateway.routes import build_table
 from rostra.gateway.settings import GatewaySettings
 
 from ....interop.access.agents import GOSSIP_KEY
-from ....interop.gateway.test_rights_against_consul import LAST, REQUESTS
+from ....interop.gateway.acl_requests import LAST, REQUESTS
 from .calls import Sample, filled
 from .records import METHOD_CONFIG, OTHER_KEY, new_id
 

@@ -31,9 +31,9 @@ from rostra.common.model.access import Invitation
 from rostra.common.role_clients.secrets import SecretsClient
 from tests.support.ports import free_port
 
-from ...catalog.acl.test_access_service import check_rules, start
+from ...catalog.acl.acl_catalog import check_rules, start
 from ...catalog.conftest import IDENTITY, stop
-from ...catalog.discovery.test_operators import Servers
+from ...catalog.discovery.membership import Servers
 from ...catalog.helpers import member
 
 NAMES = CertificateNames.of("dc1", "consul")

@@ -12,7 +12,7 @@ from rostra.agent.tls.contexts import server_context
 from rostra.errors import AddressTaken
 from rostra.v1.processes_pb2 import NodeProcess
 
-from .test_port import NAMES, Server
+from .port_server import NAMES, Server
 
 HOST = "127.0.0.1"
 

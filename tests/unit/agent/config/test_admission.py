@@ -2,27 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from rostra.agent.config.effective import as_text
-from rostra.common.admission.folder import AdmissionFolder, Papers
+from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.admission.invitation import Invite
 
-Load = Callable[..., Any]
+from .admitted_node import PAPERS, Load, admitted
+
 INVITE = Invite(("10.0.0.1:8303",), b"f" * 32, "the secret", True, 1, "east", "example.")
-PAPERS = Papers(node="n", datacenter="east", domain="example.", is_server=True, is_first=True, fingerprint=b"f" * 32, token="own-secret")
-
-
-def admitted(data: Path, **changes: Any) -> str:
-    folder = AdmissionFolder(data)
-    folder.path.mkdir(exist_ok=True)
-    folder.write_papers(replace(PAPERS, **changes))
-    return f"-data-dir={data}"
 
 
 def test_an_invitation_comes_from_a_flag_a_file_or_a_variable(loaded: Load, tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from rostra.common.admission import cluster_file
 from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
 from rostra.common.model.admission import MAX_FORMER
 
-from .test_admission import admitted
+from .admitted_node import admitted
 
 Load = Callable[..., Any]
 FILE = ClusterFile("east", ("servers.example:8303",), new_heritage("example."), FirstTokens("for-all", "for-servers", "for-clients"))

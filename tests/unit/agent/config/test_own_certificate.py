@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from .test_admission import Load, admitted
+from .admitted_node import Load, admitted
 
 
 def test_each_port_that_asks_for_tls_follows_the_nodes_certificate(loaded: Load, tmp_path: Path) -> None:

@@ -32,7 +32,7 @@ from rostra.common.rpc.who_may_call import Listener
 from rostra.errors import NoLeader, NoServers, PermissionDenied, RostraError, Unsupported
 from tests.support.ports import Ports
 
-from ...catalog.acl.test_access_service import check_rules, start
+from ...catalog.acl.acl_catalog import check_rules, start
 from ...catalog.conftest import World, stop
 
 OLD, NEW = make_authority(utc_now(), 100), make_authority(utc_now(), 100)

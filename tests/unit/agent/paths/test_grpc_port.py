@@ -30,9 +30,9 @@ from rostra.views.instances import selected
 from tests.support.virtual_time import in_virtual_time
 
 from . import readers
+from .expectations import ASKS, SMALL, assert_right, assert_waits_for_the_leader, at_follower, slices_never_end  # noqa: F401
 from .model import RIGHTS, Ask, registration, rules, sees
 from .site import SECRETS, Site
-from .test_read_paths import ASKS, SMALL, assert_right, assert_waits_for_the_leader, at_follower, slices_never_end  # noqa: F401
 
 WEB = Ask("instances", "web", ignores_case=True)
 STALE = {"consistency": CONSISTENCY_STALE}

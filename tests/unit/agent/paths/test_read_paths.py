@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 from base64 import urlsafe_b64encode
-from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import dns.message
@@ -18,24 +17,26 @@ from rostra.common.role_clients.gossip import GossipClient
 from tests.support.virtual_time import in_virtual_time
 
 from . import readers
+from .expectations import (
+    ASKS,
+    CHECKS,
+    CHOSEN,
+    FOLDER,
+    KEY,
+    LARGE,
+    NODES,
+    PLAIN,
+    SMALL,
+    WEB,
+    assert_right,
+    assert_waits_for_the_leader,
+    at_follower,
+)
+from .expectations import slices_never_end as slices_never_end
 from .model import RIGHTS, Ask
 from .readers import http
 from .site import site_with
 
-SMALL, LARGE = 24, 1050
-"""Nodes, each with an instance of web."""
-WEB, NODES, CHECKS, NAMES = Ask("instances", "web"), Ask("nodes"), Ask("checks"), Ask("names")
-KEY, FOLDER = Ask("key", "app/B"), Ask("folder", "app/")
-CHOSEN = Ask("instances", "WEB", tags=("bLUE", "V1"), zone="z0", passing=True, filtered=True)
-PLAIN = (WEB, NODES, CHECKS, NAMES, KEY, FOLDER)
-ASKS = (
-    *PLAIN,
-    CHOSEN,
-    Ask("instances", "web", passing=True),
-    Ask("instances", "web", tags=("BLUE",)),
-    *(Ask(kind, zone="z0") for kind in ("nodes", "checks", "names")),
-    *(Ask(kind, filtered=True) for kind in ("nodes", "checks")),
-)
 LISTS = ("instances", "nodes", "checks", "names")
 GRPC = {
     readers.whole: LISTS,
@@ -55,12 +56,6 @@ FIRST_WAY = {
 """The ways that a first read may take (``Tap.way``)."""
 
 
-@pytest.fixture(autouse=True)
-def slices_never_end(monkeypatch):
-    for clock in ("perf_counter", "thread_time"):
-        monkeypatch.setattr(f"rostra.common.rpc.time_slices.{clock}", lambda: 0.0)
-
-
 def in_order_of(read, ask):
     """CatalogService orders by the names of nodes without regard to case."""
     return replace(ask, ignores_case=ask.kind != "names" and read in (readers.whole, readers.pages, readers.watch))
@@ -69,31 +64,6 @@ def in_order_of(read, ask):
 def assert_first_way(agent, place, size, ask):
     ways = FIRST_WAY[place, size]
     assert agent.tap.way() in ways.get(ask.kind, ways["other"]).split(), (place, ask)
-
-
-def assert_right(site, ask, who, found):
-    rows, index = found
-    assert rows == site.model.rows(ask, who), (ask, who)
-    assert 1 < index <= site.log.last_index, (ask, who)
-
-
-async def assert_waits_for_the_leader(site, ask, who, read):
-    """The leader has committed a write that this server lacks. The read must show it, with its index."""
-    site.log.ahead = 1
-    reading = asyncio.create_task(read)
-    await asyncio.sleep(0.3)
-    assert not reading.done(), (ask, who, "answered without the leader's last write")
-    site.log.ahead = 0
-    site.model.change(ask)
-    assert await reading == (site.model.rows(ask, who), site.model.index), (ask, who)
-
-
-@asynccontextmanager
-async def at_follower(folder, size):
-    async with site_with(folder, 5, size) as site:
-        site.log.lead(2)
-        await asyncio.sleep(1)
-        yield site
 
 
 @in_virtual_time

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
-from rostra.catalog.admission.admissions import AdmissionSettings
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.model.access import (
     ANONYMOUS_TOKEN,
@@ -32,33 +31,14 @@ from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import BadRequest, NotFound, PermissionDenied, RostraError
 
-from ..conftest import EVERYBODY_MANAGES, World, stop
+from ..conftest import World, stop
 from ..helpers import ID_1, ID_2
-
-HOUR_NS = 3600 * 10**9
-
-
-def check_rules(rules: str) -> Sequence[str]:
-    """A small language: the word "bad" is refused, "odd" has no effect."""
-    if rules == "bad":
-        raise BadRequest("Failed to parse ACL rules: At 1:1: bad", field="Rules")
-    return [rules] if rules == "odd" else []
+from .acl_catalog import HOUR_NS, check_rules, start, token
 
 
 @pytest.fixture
 def settings(tmp_path: Path) -> AccessSettings:
     return AccessSettings(check_rules=check_rules, reset_file=tmp_path / "acl-bootstrap-reset")
-
-
-async def start(settings: AccessSettings, admission: AdmissionSettings | None = None) -> World:
-    """Calls without a token may do everything."""
-    world = World(settings, admission=admission)
-    world.start(InProcessChannel(world.handlers, verify=True))
-    await world.until(lambda: world.role.ready)
-    world.consensus.lead(1, here=True)
-    await world.until(lambda: MANAGEMENT_POLICY in world.role.driver.state.store.access.policies)
-    await world.role.writes.write(EVERYBODY_MANAGES)
-    return world
 
 
 @pytest.fixture
@@ -72,12 +52,6 @@ async def world(settings: AccessSettings) -> AsyncIterator[World]:
 @pytest.fixture
 def access(world: World) -> AccessClient:
     return world.access
-
-
-async def token(access: AccessClient, wish: Token, **more) -> Token:
-    made, _ = await access.set(wish, create=True, **more)
-    assert isinstance(made, Token)
-    return made
 
 
 async def test_the_first_token_may_be_made_once_and_again_with_the_reset_file(access: AccessClient, settings: AccessSettings) -> None:

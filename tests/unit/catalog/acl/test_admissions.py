@@ -5,56 +5,27 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import uuid
-from collections.abc import AsyncIterator
 
 import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.admission.admissions import ARRIVAL_NS, Admissions
-from rostra.catalog.serving.access_control import AccessSettings
-from rostra.common.admission.invitation import Invite, read_invitation
+from rostra.common.admission.invitation import read_invitation
 from rostra.common.model.access import AccessKind, Invitation, Membership, NoteMember, SetAccess, Token
 from rostra.common.model.admission import node_accessor
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration
 from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, Unavailable
 
-from ..conftest import ADMISSION, World, stop
+from ..conftest import World
 from ..helpers import ID_2, member
-from .test_access_service import check_rules, start
-
-HOST = "10.0.0.1"
-
-
-@pytest.fixture
-async def world() -> AsyncIterator[World]:
-    world = await start(AccessSettings(check_rules=check_rules), ADMISSION)
-    await world.show_issuer()
-    await world.until(lambda: world.role.driver.state.store.access.heritage is not None)
-    yield world
-    await stop(world.task)
+from .admitting import HOST, admit, invite, later, token_of
+from .admitting import world as world
 
 
 @pytest.fixture
 def admissions(world: World) -> Admissions:
     assert world.role.admissions is not None
     return world.role.admissions
-
-
-async def invite(world: World, **terms: int) -> Invite:
-    return read_invitation((await world.access.invite(Invitation(**terms)))[1])
-
-
-async def admit(admissions: Admissions, invitation: Invite, node: str, secret: str = "", host: str = HOST) -> Invitation:
-    return await admissions.admit(invitation.secret, invitation.expires_s, node, secret or str(uuid.uuid4()), key=b"key", host=host)
-
-
-def later(admissions: Admissions, time_ns: int) -> None:
-    clock = admissions._clock_ns
-    admissions._clock_ns = lambda: clock() + time_ns
-
-
-def token_of(world: World, node: str) -> Token | None:
-    return world.role.driver.state.store.access.tokens.get(node_accessor(node))
 
 
 async def test_a_limit_holds_for_machines_that_come_at_once(world: World, admissions: Admissions) -> None:

@@ -21,8 +21,8 @@ from rostra.v1 import command_pb2, raft_pb2
 from tests.support.virtual_time import in_virtual_time
 
 from ..conftest import ADMISSION, World, stop
-from .test_access_service import HOUR_NS, check_rules, start
-from .test_admissions import admit, invite
+from .acl_catalog import HOUR_NS, check_rules, start
+from .admitting import admit, invite
 
 DAY_NS = 24 * HOUR_NS
 

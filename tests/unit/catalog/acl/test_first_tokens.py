@@ -16,7 +16,7 @@ from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, Invitation
 from rostra.errors import PermissionDenied
 
 from ..conftest import World, stop
-from .test_access_service import check_rules, start
+from .acl_catalog import check_rules, start
 
 SECRETS = [str(uuid.uuid4()) for _ in range(3)]
 FIRST = FirstTokens(*SECRETS)

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 import uuid
-from collections.abc import AsyncIterator
 
 import pytest
 from msgspec.structs import replace
@@ -14,51 +12,23 @@ from msgspec.structs import replace
 from rostra.catalog import metrics
 from rostra.catalog.admission.secrets import SecretsKeeper
 from rostra.catalog.cluster.absences import REJOIN_S
-from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.model.access import AccessKind, AdmitNode, NoteMember, RemoveAccess
 from rostra.common.model.admission import NodeRemoval, node_accessor
-from rostra.common.model.catalog import Deregistration, Node, Registration, Service
+from rostra.common.model.catalog import Deregistration, Node, Registration
 from rostra.common.model.consensus import encode_date
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.telemetry import troubles
 from rostra.errors import BadRequest, Conflict, NotFound
-from rostra.v1 import consensus_pb2, raft_pb2
+from rostra.v1 import raft_pb2
 from tests.support.virtual_time import in_virtual_time
 
-from ..conftest import ADMISSION, World, stop
-from ..discovery.test_operators import Servers
+from ..conftest import World
 from ..helpers import ID_2, ID_3, member
-from .test_access_service import HOUR_NS, check_rules, start
-from .test_admissions import HOST, admit, invite, token_of
+from .acl_catalog import HOUR_NS
+from .admitting import HOST, admit, invite, token_of
+from .members import SOON_S, cluster, join, seen
 
-SOON_S = 3.0
 DAY_NS = 24 * HOUR_NS
-
-
-class Raft(Servers):
-    """Also notes the servers that autopilot adds."""
-
-    def __init__(self, world: World, *names: str) -> None:
-        super().__init__(world, *names)
-        self.added: set[str] = set()
-
-    def change(self, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:
-        if request.action == consensus_pb2.MEMBER_CHANGE_ACTION_ADD_LEARNER:
-            self.added.add(request.member.node_name)
-        return super().change(request)
-
-
-@contextlib.asynccontextmanager
-async def cluster(*servers: str) -> AsyncIterator[World]:
-    world = await start(AccessSettings(check_rules=check_rules), ADMISSION)
-    Raft(world, "n1", *servers)
-    world.gossip.settle()
-    await world.show_issuer()
-    await asyncio.sleep(SOON_S)
-    try:
-        yield world
-    finally:
-        await stop(world.task)
 
 
 @pytest.fixture(params=["the log has the secrets", "a server has version 0.3"])
@@ -67,26 +37,8 @@ def _any_version(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
         monkeypatch.setattr(SecretsKeeper, "run", lambda self: asyncio.Event().wait())
 
 
-async def join(world: World, name: str = "a", *, server: bool = False, node_id: str = ID_2, **terms: int) -> Member:
-    """Admits a node. Its member gossips, and then its agent registers it with a service."""
-    await admit(world.role.admissions, await invite(world, for_servers=server, **terms), name)
-    world.gossip.change(joined := member(name, server=server, id=node_id))
-    await asyncio.sleep(SOON_S)
-    assert seen(world, name) is None
-    await world.role.writes.write(Registration(Node(name, HOST, node_id), service=Service("pay", "pay")))
-    await asyncio.sleep(SOON_S)
-    assert seen(world, name) == (node_id, HOST, "passing")
-    return joined
-
-
 def ended(reason: str) -> float:
     return metrics.ENDED_MEMBERS.labels(reason)._value.get()
-
-
-def seen(world: World, name: str = "a") -> tuple[str, str, str] | None:
-    store = world.role.driver.state.store
-    node, health = store.nodes.get(name), store.checks.get((name, "serfhealth"))
-    return node and (node.id, node.address, health and health.status.value)
 
 
 def strangers() -> list[str]:

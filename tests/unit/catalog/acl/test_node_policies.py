@@ -12,8 +12,8 @@ from rostra.common.model.commands import encode_command
 from rostra.errors import BadRequest, NotFound, Unsupported
 
 from ..conftest import World
-from .test_admissions import admit, invite, later, token_of
-from .test_admissions import world as world
+from .admitting import admit, invitations, invite, later, token_of
+from .admitting import world as world
 
 WEB = (Link("", "web"),)
 
@@ -21,10 +21,6 @@ WEB = (Link("", "web"),)
 @pytest.fixture(autouse=True)
 async def web(world: World) -> Policy:
     return (await world.access.set(Policy("", "web", rules='service "web" { policy = "write" }'), create=True))[0]
-
-
-async def invitations(world: World) -> list[Token]:
-    return list((await world.access.list(AccessKind.TOKEN, invitations=True)).value)
 
 
 @pytest.mark.parametrize(

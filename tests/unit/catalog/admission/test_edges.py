@@ -18,9 +18,8 @@ from rostra.common.model.commands import encode_command
 from rostra.errors import BadRequest, PermissionDenied, Unsupported
 from tests.support.virtual_time import in_virtual_time
 
-from ..acl.test_admissions import HOST, admit, invite, token_of
-from ..acl.test_members import cluster
-from ..acl.test_node_policies import invitations
+from ..acl.admitting import HOST, admit, invitations, invite, token_of
+from ..acl.members import cluster
 from ..helpers import member
 
 

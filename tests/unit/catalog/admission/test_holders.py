@@ -15,9 +15,9 @@ from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import PermissionDenied
 
-from ..acl.test_access_service import token
+from ..acl.acl_catalog import token
 from ..conftest import World
-from .test_secrets import FIRST, world  # noqa: F401 (a fixture)
+from .rotating import FIRST, world  # noqa: F401 (a fixture)
 
 # ruff: noqa: F811
 

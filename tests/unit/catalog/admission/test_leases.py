@@ -15,8 +15,8 @@ from rostra.errors import Conflict
 from rostra.v1 import consensus_pb2
 from tests.support.virtual_time import in_virtual_time
 
-from ..acl.test_admissions import token_of
-from ..acl.test_members import Raft, cluster, join, seen
+from ..acl.admitting import token_of
+from ..acl.members import Raft, cluster, join, seen
 from ..conftest import World
 
 OWN = Identity(name="s1", id="id", datacenter="dc1", address="10.0.0.1", server=True)

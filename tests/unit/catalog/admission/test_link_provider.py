@@ -35,11 +35,11 @@ from rostra.common.model.commands import encode_command
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Unsupported
 from tests.support.virtual_time import in_virtual_time
 
-from ..acl import test_admissions as nodes
-from ..acl.test_access_service import HOUR_NS, check_rules, start
-from ..acl.test_admissions import HOST, later, token_of
-from ..acl.test_members import cluster
-from ..backup.test_restore_trust import FORMATS, THEIRS, Cluster
+from ..acl import admitting as nodes
+from ..acl.acl_catalog import HOUR_NS, check_rules, start
+from ..acl.admitting import HOST, later, token_of
+from ..acl.members import cluster
+from ..backup.secure_state import FORMATS, THEIRS, Cluster
 from ..conftest import ADMISSION, stop
 
 NODES = 'node_prefix "" { policy = "read" } '

@@ -2,69 +2,31 @@
 
 from __future__ import annotations
 
-import uuid
-from collections.abc import AsyncIterator
-
 import pytest
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
-from rostra.agent.admission.keys import new_authority
-from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
-from rostra.catalog.admission.reports import Reports
 from rostra.catalog.admission.steps import MAX_KEYS, followers_of, next_step, with_new_key, with_single_step
-from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.admission.invitation import read_invitation
 from rostra.common.model.access import Invitation, Membership
-from rostra.common.model.admission import Heritage, fingerprint_of
+from rostra.common.model.admission import fingerprint_of
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import KeyAction
 from rostra.common.role_clients.secrets import Follower, SecretKind, SecretsClient
 from rostra.common.telemetry import troubles
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 
-from ..acl.test_access_service import check_rules, start
-from ..conftest import ADMISSION, IDENTITY, World, stop
-from ..discovery.test_operators import Servers
+from ..conftest import ADMISSION, IDENTITY, World
 from ..helpers import member
+from .rotating import FIRST, NEW, NEWER, OLD, admitted, reports
+from .rotating import world as world
 
-OLD, NEW, NEWER = (bytes([number]) * 32 for number in range(3))
-AUTHORITY = new_authority()
-FIRST = Heritage(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (OLD,), "consul")
 HAS_ALL, HAS_NOTHING = Follower("a", has_keys=True, has_authority=True), Follower("b")
-
-
-@pytest.fixture
-async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
-    monkeypatch.setattr(keeper, "LOOK_S", 0.01)
-    monkeypatch.setattr(admissions, "TRY_AGAIN_S", 0.01)
-    world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, heritage=lambda: FIRST))
-    Servers(world, IDENTITY.name)
-    await world.show_issuer()
-    access = world.role.driver.state.store.access
-    await world.until(lambda: access.heritage and access.member(IDENTITY.name).membership)  # written later, it could replace a report
-    yield world
-    await stop(world.task)
-
-
-def reports(world: World) -> Reports:
-    assert world.role.reports is not None
-    return world.role.reports
 
 
 def shown() -> list[float | None]:
     return [REGISTRY.get_sample_value(f"rostra_secrets_{name}") for name in ("epoch", "waiting_nodes")]
-
-
-async def admitted(world: World, name: str, address: str = "10.0.0.7", **tags: str) -> str:
-    """Admits a living client, and returns its token."""
-    assert world.role.admissions is not None
-    invitation, secret = read_invitation((await world.access.invite(Invitation()))[1]), str(uuid.uuid4())
-    await world.role.admissions.admit(invitation.secret, invitation.expires_s, name, secret)
-    world.gossip.change(replace(member(name, **tags), address=address))
-    await world.until(lambda: name in world.role.members.members)
-    return secret
 
 
 async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ from rostra.common.backup.archive import CONSUL, description_in
 
 from ...common.backup.consul_files import NODE, consuls_file
 from ..helpers import load, save
-from .test_restore_trust import FORMATS, THEIRS, Cluster, lived
+from .secure_state import FORMATS, THEIRS, Cluster, lived
 
 
 def lineage(cluster, **more):

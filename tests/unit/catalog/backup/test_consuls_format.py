@@ -24,7 +24,7 @@ from rostra.v1 import command_pb2
 from ...common.backup.consul_files import NODE, consuls_file, key, session
 from ..helpers import ID_1, ID_2, Book, alive, load, op, save, service
 from .every_field import every_field, stored, types_in
-from .test_restore import file_of, parts_of, restore
+from .restoring import file_of, parts_of, restore
 
 SECOND = 10**9
 

@@ -18,7 +18,7 @@ from tests.support.waiting import until
 
 from ..conftest import ADMISSION, World, stop
 from ..helpers import ID_1, ID_2, ID_3
-from .test_restore_trust import lived
+from .secure_state import lived
 
 FIRST_TOKEN = BeginAccess(Token(ID_1, ID_2), configured=True)
 

@@ -19,10 +19,10 @@ from rostra.common.role_clients.secrets import SecretKind, SecretsClient
 from rostra.errors import BadRequest, Conflict
 from rostra.gateway.console.backups import of_backups
 
-from ..admission.test_secrets import admitted, reports, world  # noqa: F401 (a fixture)
+from ..admission.rotating import admitted, reports, world  # noqa: F401 (a fixture)
 from ..conftest import IDENTITY
 from ..helpers import member
-from .test_schedule import HOUR, KEY, RECIPIENT, Server, damage
+from .scheduled import HOUR, KEY, RECIPIENT, Server, damage
 
 
 class SecureServer(Server):

@@ -22,7 +22,7 @@ from rostra.views.upstreams import FixedUpstreams, Upstream
 from ...common.backup.consul_files import consuls_file, key
 from ..conftest import IDENTITY, stop
 from ..helpers import Book, load, registration, save
-from .test_lock_indexes import log_at, next_token
+from .lock_tokens import log_at, next_token
 
 
 def file_at(index, cluster="lost", age_s=0):

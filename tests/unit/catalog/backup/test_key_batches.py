@@ -19,7 +19,7 @@ from rostra.v1 import command_pb2
 
 from ...common.backup.consul_files import NODE, consuls_file, key, session
 from ..helpers import ID_1, Book, load, op, save
-from .test_restore import file_of, parts_of, restore
+from .restoring import file_of, parts_of, restore
 
 
 def with_keys(count: int) -> Book:

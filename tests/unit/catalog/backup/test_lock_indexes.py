@@ -8,24 +8,12 @@ import pytest
 
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.backup.restore_upload import restore
-from rostra.catalog.core.snapshot import empty_state
 from rostra.common.model.catalog import RestorePart
 from rostra.common.model.first_index import LEAP
 from rostra.errors import Unsupported
 
-from ..helpers import ID_1, Book, load, op, registration, save, session
-
-
-def log_at(index):
-    book = Book(empty_state(index, 1, 0))
-    book.ok(registration("a"))
-    book.ok(session())
-    return book
-
-
-def next_token(book, key=b"leader"):
-    book.run(op("lock", key, session=ID_1), op("unlock", key, session=ID_1))
-    return book.key(key).lock_index
+from ..helpers import Book, load, save
+from .lock_tokens import log_at, next_token
 
 
 def file_of(book, cluster):

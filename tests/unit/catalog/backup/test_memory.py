@@ -13,7 +13,7 @@ from rostra.errors import BadRequest
 
 from ...common.backup.consul_files import consuls_file, key
 from ..helpers import Book
-from .test_restore_upload import upload
+from .uploading import upload
 
 ROOMY = {"proc/meminfo": "MemTotal: 9000000 kB\nMemAvailable: 8000000 kB\n", "proc/self/status": "Name: rostra\nVmData: 51200 kB\n"}
 LIMITS = {

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from .test_schedule import HOUR, Server
+from .scheduled import HOUR, Server
 
 
 @pytest.fixture

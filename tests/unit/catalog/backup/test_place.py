@@ -17,7 +17,7 @@ from rostra.common.backup.schedule import OUTDATED
 from rostra.common.model.cluster_ids import as_renamed
 from rostra.common.telemetry import troubles
 
-from .test_schedule import HOUR, Server, restored
+from .scheduled import HOUR, Server, restored
 
 OLD, LOST, EMPTY, NEW = (letter * 8 for letter in "abcd")
 

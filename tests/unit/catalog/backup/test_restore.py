@@ -13,37 +13,18 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from rostra.catalog.backup.backup import Backup, PartMaker, packed
 from rostra.catalog.core.restore import PATIENCE_NS
 from rostra.catalog.core.state import CatalogState
 from rostra.common.backup.archive import BadSnapshot
-from rostra.common.backup.reader import SnapshotReader
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, RestorePart
 from rostra.common.model.keys import Transaction
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.errors import Conflict
 
-from ..core.test_snapshot import COMMANDS, REQUESTS, TOPICS
+from ..core.strategies import COMMANDS, REQUESTS, TOPICS
 from ..helpers import ID_1, ID_2, Book, alive, check, content, load, op, registration, save, service
-
-
-def file_of(state: CatalogState, *, in_consuls_format: bool = False) -> bytes:
-    return b"".join(Backup(state, "cluster", "dc1", in_consuls_format=in_consuls_format).file())
-
-
-def parts_of(data: bytes, restore_id: bytes = b"r" * 16, applied_index: int = 0) -> list[RestorePart]:
-    reader = SnapshotReader()
-    maker = PartMaker(reader, restore_id)
-    records = reader.read(data[start : start + 500] for start in range(0, len(data), 500))
-    parts = [*(frames for record in records for frames in maker.add(record)), *maker.rest()]
-    first = maker.first_part(applied_index)
-    return [replace(first, number=number, frames=packed(frames), last=number == len(parts) - 1) for number, frames in enumerate(parts)]
-
-
-def restore(book: Book, data: bytes) -> None:
-    for part in parts_of(data, applied_index=book.state.applied_index):
-        book.ok(part)
+from .restoring import file_of, parts_of, restore
 
 
 def things(state: CatalogState) -> Iterator[Any]:

@@ -5,37 +5,23 @@ from __future__ import annotations
 import logging
 import os
 import tempfile
-from collections.abc import AsyncIterator
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
-from rostra.catalog.backup.restore_upload import restore
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.records import RestoreProgress
-from rostra.common.model.catalog import SERF_HEALTH, RestorePart
-from rostra.common.model.commands import encode_command
-from rostra.common.model.keys import MAX_COMMAND_BYTES, MAX_VALUE_BYTES
+from rostra.common.model.catalog import SERF_HEALTH
+from rostra.common.model.keys import MAX_VALUE_BYTES
 from rostra.errors import Unavailable
 
 from ...common.backup.consul_files import NODE, consuls_file, key, session
 from ..helpers import ID_1, Book
+from .uploading import upload
 
 KEYS = [key(f"k{number}", Value=Random(number).randbytes(20_000)) for number in range(5)]
-
-
-async def upload(book: Book, data: bytes) -> list[Any]:
-    async def chunks() -> AsyncIterator[bytes]:
-        yield data
-
-    async def propose(part: RestorePart) -> int:
-        assert len(encode_command(part, bytes(16)).data) <= MAX_COMMAND_BYTES
-        return book.ok(part).outcome.index
-
-    return [step async for step in restore(chunks(), lambda: book.state, propose)]
 
 
 async def test_the_result_and_the_log_name_what_did_not_come_back(caplog: pytest.LogCaptureFixture) -> None:

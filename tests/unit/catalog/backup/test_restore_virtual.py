@@ -14,7 +14,7 @@ from rostra.common.model.commands import encode_command
 from rostra.common.model.virtual_nodes import VIRTUAL_LEVEL, virtual_node
 
 from ..helpers import ID_1, Book, check, load, registration, save, service, session
-from .test_restore import file_of
+from .restoring import file_of
 
 
 def instance(name, address="", *, port=80, check_id="", status=HealthStatus.PASSING):

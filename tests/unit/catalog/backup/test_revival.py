@@ -9,7 +9,7 @@ from rostra.common.model.catalog import Revived
 from rostra.errors import BadRequest, Unsupported
 
 from ..helpers import load, save
-from .test_restore_trust import FORMATS, TAKINGS, Cluster
+from .secure_state import FORMATS, TAKINGS, Cluster
 
 WRITE, READ = 'operator = "write"', 'operator = "read"'
 

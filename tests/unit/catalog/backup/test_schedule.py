@@ -9,10 +9,7 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
-from rostra.catalog.backup import schedule
-from rostra.catalog.backup.restore_upload import restore
 from rostra.catalog.backup.retention import DAY_S, newest_first, surplus
-from rostra.catalog.backup.schedule import BackupSchedule
 from rostra.catalog.backup.sealing import sealing
 from rostra.common.backup.places import Stored
 from rostra.common.backup.reader import SnapshotReader
@@ -21,39 +18,14 @@ from rostra.common.backup.seal import new_key, private_keys, unseal
 from rostra.common.model.admission import Heritage
 from rostra.errors import NoLeader
 
-HOUR = 3600
-KEY, RECIPIENT = new_key()
+from .scheduled import HOUR, KEY, RECIPIENT, Server, damage, restored
+
 HERITAGE = Heritage("authority", "its key", (), "consul")
-
-
-class Server:
-    """Its clock stands until a test moves it."""
-
-    def __init__(self, world, folder: Path) -> None:
-        self.now, self.folder, self.parts = 1_800_000_000, folder / "backups", world.role._parts
-        self.restart()
-
-    def restart(self, keep: int = 2, **more) -> None:
-        self.schedule = BackupSchedule(self.parts, str(self.folder), HOUR, keep, lambda: self.now, **more)
-
-    async def after(self, seconds: int) -> list[str]:
-        self.now += seconds
-        if self.schedule.is_due():
-            await self.schedule.attempt()
-        return sorted(os.listdir(self.folder))
 
 
 @pytest.fixture
 def server(near, tmp_path):
     return Server(near, tmp_path)
-
-
-async def restored(world, file: bytes) -> None:
-    async def chunks():
-        yield file
-
-    async for _ in restore(chunks(), lambda: world.role.driver.state, world.role.writes.write, None):
-        pass
 
 
 def shown_time():
@@ -94,11 +66,6 @@ async def test_a_clock_that_went_back_makes_no_gap(server):
     (first,) = await server.after(0)
     (second,) = await server.after(-100 * HOUR)
     assert second < first
-
-
-def damage(patch, server):
-    append = schedule.append
-    patch.setattr(schedule, "append", lambda draft, data: append(draft, data[:-30]))
 
 
 def fill_the_disk(patch, server):

@@ -7,23 +7,11 @@ import logging
 import pytest
 
 from rostra.common.model.catalog import HealthStatus, Service
-from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.members import MemberStatus
 
 from ..conftest import World
-from ..helpers import ID_1, ID_2, ID_3, Book, member, registration, service
-
-
-def book(world: World) -> Book:
-    return Book(world.role.driver.state)
-
-
-def health(world: World, name: str) -> HealthStatus | None:
-    check = book(world).check(name, "serfHealth")
-    return None if check is None else check.status
-
-
-def a_server(name: str = "s") -> Member:
-    return member(name, server=True, id=ID_3)
+from ..helpers import ID_1, ID_2, ID_3, member, registration, service
+from .reconciled import a_server, book, health
 
 
 async def test_a_member_that_joins_gets_its_node_health_and_service(near: World, caplog: pytest.LogCaptureFixture) -> None:

@@ -14,9 +14,9 @@ from rostra.common.model.catalog import HealthStatus
 from rostra.common.model.members import MemberStatus
 
 from ..conftest import World
-from ..discovery.test_operators import Servers
+from ..discovery.membership import Servers
 from ..helpers import ID_1, ID_2, ID_3, alive, check, member, registration, service, session
-from .test_leader_loop import a_server, book, health
+from .reconciled import a_server, book, health
 
 CRITICAL, PASSING = HealthStatus.CRITICAL, HealthStatus.PASSING
 

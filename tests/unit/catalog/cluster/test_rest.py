@@ -16,7 +16,7 @@ from tests.support.work import counted_lines
 
 from ..conftest import World, stop
 from ..helpers import alive, check, member, op, registration, service, session
-from .test_leader_loop import book, health
+from .reconciled import book, health
 
 
 @asynccontextmanager

@@ -11,7 +11,7 @@ from rostra.common.model.members import MemberStatus
 from rostra.common.model.proto import autopilot_state_from_proto, autopilot_state_to_proto
 from rostra.common.role_clients.consensus import Configuration
 
-from .test_autopilot import ALL, SETTINGS, THREE, raft, server
+from .servers import ALL, SETTINGS, THREE, raft, server
 
 
 def report(members=THREE, servers=ALL, *, health: ServerHealth | None = None, at_s: int = 0, last_index: int = 100) -> AutopilotState:

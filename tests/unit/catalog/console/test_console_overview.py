@@ -9,7 +9,7 @@ from rostra.catalog.store.standing import State
 from rostra.common.access.caller import unrestricted
 from rostra.common.model.catalog import HealthStatus
 
-from .test_console_rows import Fleet
+from .instances import Fleet
 
 PASSING, WARNING, CRITICAL = HealthStatus
 

@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from rostra.catalog.console.kept_rows import KEEP_S, MAX_KEPT, HealthRows, KeptRows
 from rostra.catalog.console.messages import target_of
-from rostra.catalog.console.rows import NodeRow, ServiceRow
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.standing import State, reason_of
 from rostra.common.access.caller import Caller, unrestricted
@@ -23,30 +22,7 @@ from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
 from rostra.common.rpc import time_slices
 
 from ..helpers import Book, alive, check, service
-
-PASSING, WARNING, CRITICAL = HealthStatus
-
-
-class Fleet(Book):
-    """Instances of services, each with a check of its own. ``at`` is the time of the next entry, in seconds."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.rows = HealthRows(lambda: self.state, dict, unrestricted())
-
-    def instance(self, node: str, status: HealthStatus = PASSING, name: str = "web", at: float = 0, output: str = "") -> None:
-        self.later_s = at or self.later_s
-        self.register(node, service=service(name), checks=(check(f"{name}-http", status, service_id=name, output=output),))
-
-    def node_check(self, node: str, status: HealthStatus, check_id: str = "serfHealth", at: float = 0, **more: str) -> None:
-        self.later_s = at or self.later_s
-        self.register(node, checks=(check(check_id, status, **more),))
-
-    def service_row(self, name: str = "web") -> ServiceRow:
-        return next(row for row in asyncio.run(self.rows.services()) if row.name == name)
-
-    def node_row(self, name: str) -> NodeRow:
-        return next(row for row in asyncio.run(self.rows.nodes()) if row.node.name == name)
+from .instances import CRITICAL, PASSING, WARNING, Fleet
 
 
 def test_a_service_is_as_bad_as_what_its_clients_get() -> None:

@@ -25,21 +25,10 @@ from rostra.common.model.access import (
 from rostra.common.model.commands import command_from_proto, command_to_proto, level_of
 from rostra.errors import BadRequest, PermissionDenied, RostraError
 
-from ..backup.test_restore import file_of, restore
+from ..backup.restoring import file_of, restore
 from ..helpers import ID_1, ID_2, ID_3, Book, load, save
-
-SECRET = "5e8eafc1-e142-2c85-5554-abf2665f6a3e"
-
-
-@pytest.fixture
-def book() -> Book:
-    """With a policy, a role that has it, and a token with both."""
-    book = Book()
-    book.ok(BeginAccess())
-    book.ok(SetAccess(Policy(ID_1, "p1", rules='key "a" { policy = "read" }'), create=True))
-    book.ok(SetAccess(Role(ID_2, "r1", policies=(Link(ID_1),)), create=True))
-    book.ok(SetAccess(Token(ID_3, SECRET, policies=(Link(ID_1),), roles=(Link(ID_2),)), create=True))
-    return book
+from .acl_state import SECRET
+from .acl_state import book as book
 
 
 def token(book: Book, secret: str = SECRET, time_ns: int = 0) -> Token:

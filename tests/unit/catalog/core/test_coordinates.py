@@ -13,7 +13,7 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.topics import TopicKind
 from rostra.errors import BadRequest
 
-from ..backup.test_restore import file_of, parts_of, restore
+from ..backup.restoring import file_of, parts_of, restore
 from ..helpers import Book, load, registration, save, service
 
 HERE = Coordinate((0.25, *[0.0] * 7), 0.5, 0.0, 0.001)

@@ -13,7 +13,7 @@ from rostra.common.model.keys import KeyValue
 from rostra.common.model.sessions import DestroySession, Session
 from rostra.errors import Conflict
 
-from ..backup.test_restore import file_of, parts_of, restore
+from ..backup.restoring import file_of, parts_of, restore
 from ..helpers import ID_1, ID_2, Book, check, load, op, save, session
 
 

@@ -14,7 +14,7 @@ from rostra.errors import Unavailable
 
 from ..conftest import stop
 from ..guarded import settings, start, token
-from .test_pages import RULES, ask, entries
+from .paging import RULES, ask, entries
 
 LISTS = [("ListNodes", {}), ("ListServiceInstances", {"service": "web"}), ("ListChecks", {"service": "web"})]
 

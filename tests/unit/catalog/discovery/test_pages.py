@@ -6,7 +6,6 @@ import asyncio
 
 import grpc
 import pytest
-from google.protobuf import message_factory
 from grpc import aio
 from sortedcontainers import SortedList
 
@@ -19,7 +18,6 @@ from rostra.common.model.sessions import CreateSession, Session
 from rostra.common.role_clients.calls import ServerClient
 from rostra.common.rpc import pages, time_slices
 from rostra.common.rpc.caller import acting_for
-from rostra.common.rpc.forward import SERVICES
 from rostra.errors import Unsupported
 from rostra.v1 import catalog_pb2
 from tests.support.work import counted_lines
@@ -27,14 +25,10 @@ from tests.support.work import counted_lines
 from ..conftest import stop
 from ..guarded import MANAGEMENT, settings, start, token
 from ..helpers import set_query
-from ..serving.test_rights_in_services import delete_token
-from ..serving.test_watches import watch
+from ..serving.callers import delete_token, watch
+from .paging import RULES, ask, entries, offer, offer_many, pages_of
 
 NAMES = ("a", "B", "c", "hidden-1", "hidden-2", 'x"/y', "Z")
-RULES = "".join(
-    f'{resource}_prefix "" {{ policy = "read" }} {resource}_prefix "hidden" {{ policy = "deny" }} '
-    for resource in ("node", "service", "session", "query")
-)
 LISTS = [
     ("ListNodes", {}),
     ("ListNodes", {"node_meta": {"rack": "0"}}),
@@ -84,38 +78,6 @@ async def world(tmp_path, monkeypatch):
 @pytest.fixture
 def one_entry_a_page(monkeypatch):
     monkeypatch.setattr(pages, "PAGE_BYTES", 1)
-
-
-async def ask(world, name, secret=MANAGEMENT, **fields):
-    (method,) = [each.methods_by_name[name] for each in SERVICES.values() if name in each.methods_by_name]
-    request, answer = map(message_factory.GetMessageClass, (method.input_type, method.output_type))
-    path = f"/{method.containing_service.full_name}/{name}"
-    call = world.channel.unary_unary(path, request_serializer=request.SerializeToString, response_deserializer=answer.FromString)
-    with acting_for(secret):
-        return await call(request(**fields))
-
-
-async def pages_of(world, name, secret=MANAGEMENT, after="", **fields):
-    found = [await ask(world, name, secret, paged=True, after=after, **fields)]
-    while found[-1].next:
-        found.append(await ask(world, name, secret, paged=True, after=found[-1].next, **fields))
-    return found
-
-
-def entries(*answers):
-    return [each for answer in answers for field, value in answer.ListFields() if field.is_repeated for each in value]
-
-
-def offer(node, output=""):
-    return Registration(
-        Node(node, "10.0.0.3"), service=Service("big", "big"), checks=(Check(node, "c", "c", output=output, service_id="big"),)
-    )
-
-
-async def offer_many(world, numbers):
-    for number in numbers:
-        world.consensus.do(offer(f"m{number:04}"))
-    await world.role.writes.write(Deregistration("none"))
 
 
 async def whole_list(call):

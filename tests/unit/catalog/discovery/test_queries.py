@@ -10,7 +10,7 @@ from rostra.common.model.sessions import DestroySession
 from rostra.common.model.topics import QUERIES_TOPIC
 from rostra.errors import BadRequest, Conflict, NotFound
 
-from ..backup.test_restore import file_of, restore
+from ..backup.restoring import file_of, restore
 from ..helpers import ID_1, ID_2, ID_3, Book, load, registration, save, session, set_query
 
 FULL = PreparedQuery(

@@ -27,7 +27,7 @@ from tests.support.work import counted_lines
 
 from ..conftest import stop
 from ..guarded import MANAGEMENT, settings, start, token
-from .test_pages import RULES, ask, entries, offer, offer_many, pages_of
+from .paging import RULES, ask, entries, offer, offer_many, pages_of
 
 LISTS = [
     ("ListNodes", {}),

@@ -21,7 +21,7 @@ from rostra.common.rpc import time_slices
 from tests.support.work import counted_lines
 
 from ..helpers import check, registration, service, session
-from .test_topic_parts import WEB, Server, decoded, reader
+from .watched_server import WEB, Server, decoded, reader
 
 TOPICS = (NODES, SERVICES, SERVICES_WITH_INSTANCES, WEB, ANY_CHECKS, Topic(TopicKind.CHECKS, "critical"), SESSIONS_TOPIC)
 CALLERS = (None, reader('node_prefix "n"', 'service_prefix ""'), reader('node_prefix "n"', 'service_prefix ""', '-service "unused"'))

@@ -20,7 +20,7 @@ from rostra.common.telemetry import troubles
 from rostra.v1 import raft_pb2
 from tests.support.virtual_time import in_virtual_time
 
-from ..acl.test_access_service import check_rules, start
+from ..acl.acl_catalog import check_rules, start
 from ..conftest import World, stop
 from ..helpers import ID_1, ID_2
 

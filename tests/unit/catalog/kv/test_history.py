@@ -30,7 +30,7 @@ from tests.support.virtual_time import in_virtual_time
 from tests.support.work import counted_lines
 
 from .. import guarded
-from ..backup.test_restore import file_of, parts_of, restore
+from ..backup.restoring import file_of, parts_of, restore
 from ..conftest import stop
 from ..helpers import ID_1, ID_2, Book, alive, load, op, save, session
 

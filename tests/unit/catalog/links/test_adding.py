@@ -30,7 +30,7 @@ from rostra.common.model.servers import Datacenter
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Unavailable, Unsupported
 from tests.support.virtual_time import in_virtual_time
 
-from ..acl.test_access_service import check_rules, start
+from ..acl.acl_catalog import check_rules, start
 from ..conftest import ADMISSION, stop
 
 LIFETIME = timedelta(days=10)

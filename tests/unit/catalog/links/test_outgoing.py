@@ -15,7 +15,7 @@ from rostra.errors import NoLeader, PermissionDenied, Unavailable
 from tests.support.virtual_time import in_virtual_time
 
 from ..conftest import stop
-from .test_records import linked, record
+from .linked_state import linked, record
 
 
 class Scene:

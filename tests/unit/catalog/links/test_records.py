@@ -6,22 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.common.model.commands import encode_command
-from rostra.common.model.links import ClusterLink, RemoveLink, SetLink
+from rostra.common.model.links import RemoveLink, SetLink
 from rostra.errors import Conflict, Unsupported
 
-from ..backup.test_restore_trust import FORMATS, THEIRS, Cluster
+from ..backup.secure_state import FORMATS, THEIRS, Cluster
 from ..helpers import load, save
-
-
-def record(name: str, link_id: str = "first") -> ClusterLink:
-    return ClusterLink(name, link_id, "private", "link-east", "dc1", "server.dc1.consul", ("ca",), ("a:8303",), ("a:8300",))
-
-
-def linked(cluster_id: str, *names: str) -> Cluster:
-    cluster = Cluster(cluster_id, level=7)
-    for name in names:
-        cluster.ok(SetLink(record(name, cluster_id)))
-    return cluster
+from .linked_state import linked, record
 
 
 def ids(cluster: Cluster) -> dict[str, str]:

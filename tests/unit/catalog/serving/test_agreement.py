@@ -24,7 +24,7 @@ from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc
 from tests.support.waiting import until
 
 from ..conftest import World, stop
-from ..discovery.test_operators import Servers
+from ..discovery.membership import Servers
 from ..fake_consensus_servicer import IDENTITY
 from ..helpers import member
 

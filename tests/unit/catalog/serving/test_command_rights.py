@@ -34,15 +34,7 @@ from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.errors import PermissionDenied
 
 from ..helpers import ID_1, ID_2, ID_3, Book, op, session, set_query
-
-EVERYTHING = (
-    "\n".join(f'{each}_prefix "" {{ policy = "write" }}' for each in ("key", "node", "query", "service", "session"))
-    + '\noperator = "write"'
-)
-
-
-def caller(rules):
-    return Caller("1234", Permissions([Policy("p", read_rules(rules).rules)], datacenter="dc1", default=Level.DENY))
+from .callers import EVERYTHING, caller
 
 
 def node_write(*names):

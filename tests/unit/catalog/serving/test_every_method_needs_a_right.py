@@ -42,9 +42,10 @@ from rostra.v1 import (
 )
 
 from ..conftest import World, stop
-from ..discovery.test_operators import Servers
-from ..guarded import MANAGEMENT, POLICY, QUERY, ROLE, SESSION, TOKEN, settings, start
+from ..discovery.membership import Servers
+from ..guarded import MANAGEMENT, SESSION, settings, start
 from ..helpers import op
+from .method_requests import REQUESTS
 
 SERVICES = {
     "CatalogService": (catalog_pb2, catalog_pb2_grpc.CatalogServiceStub),
@@ -78,92 +79,6 @@ OPEN = {
 }
 """The methods that need no right, and why."""
 
-REQUESTS: dict[str, dict[str, Any]] = {
-    "Register": {"registration": {"node": {"name": "n9", "address": "10.0.0.9"}}},
-    "Deregister": {"deregistration": {"node": "n1", "service_id": "web"}},
-    "GetAutopilot": {},
-    "SetAutopilot": {"change": {"configuration": {"max_trailing_logs": 300}}},
-    "GetServers": {},
-    "RemoveServer": {"id": {"node_id": "id-b", "store_id": "store"}},
-    "HandOverLeadership": {"node_id": "id-b"},
-    "AuthorizeOperation": {"operation": catalog_pb2.GOSSIP_OPERATION_LIST_KEYS},
-    "MirrorKeyChange": {},
-    "MirrorWanKeyChange": {"action": "KEY_ACTION_INSTALL"},
-    "UpdateCoordinate": {"update": {"node": "n1", "coordinate": {"vec": [0.0] * 8, "error": 1.5, "height": 1e-5}}},
-    "ListNodeCoordinates": {"told_only": True},
-    "FireEvent": {"event": {"name": "deploy", "id": SESSION}},
-    "ListNodes": {},
-    "ListServices": {},
-    "ListInventory": {},
-    "GetUsage": {},
-    "ListServiceInstances": {"service": "web"},
-    "WatchServiceInstances": {"service": "web"},
-    "ListNodeServices": {"node": "n1"},
-    "ListChecks": {"node": "n1"},
-    "GetKeys": {"keys": [b"app/x"]},
-    "ListKeyValues": {},
-    "PutKey": {"key": b"app/x", "value": b"new"},
-    "DeleteKeys": {"key": b"app/", "with_prefix": True},
-    "Transact": {"transaction": {"operations": [{"key": {"verb": keys_pb2.KEY_VERB_SET, "key": b"app/x"}}]}},
-    "StreamTransaction": {"transaction": {"operations": [{"key": {"verb": keys_pb2.KEY_VERB_GET_TREE, "key": b"app/"}}]}},
-    "ListKeyVersions": {"key": b"app/x"},
-    "ListHistoryPrefixes": {},
-    "ChangeHistory": {"change": {"verb": keys_pb2.HISTORY_VERB_PURGE, "key": b"app/x"}},
-    "WatchKeys": {"with_prefix": True},
-    "CreateSession": {"session": {"node": "n1"}},
-    "DestroySession": {"id": SESSION},
-    "RenewSession": {"id": SESSION},
-    "RenewSessions": {"ids": [SESSION]},
-    "ListSessions": {},
-    "Elect": {"key": b"leader", "session": {"node": "n1"}},
-    "RegisterProgram": {
-        "registration": {"node": {"id": SESSION[:-1] + "9", "name": "n9", "address": "10.0.0.9"}, "service": {"name": "x"}}
-    },
-    "OrderMaintenance": {"node": "n1", "enable": True},
-    "FetchMaintenanceOrders": {"node": "n1"},
-    "ReportMaintenance": {"node": "n1"},
-    "GetSecrets": {},
-    "ListSecretHolders": {},
-    "ReplaceManagementSecret": {},
-    "ExportSecrets": {},
-    "BeginSecretChange": {"kind": secrets_pb2.SECRET_KIND_AUTHORITY},
-    "ChangeGossipKey": {"action": "KEY_ACTION_INSTALL", "key": bytes(32)},
-    "ChangeBackupKey": {"key": "age1"},
-    "GetRecoveryMark": {},
-    "InviteLink": {"name": "east"},
-    "AddLink": {},
-    "RevokeLink": {"name": "east"},
-    "RemoveLink": {"name": "west"},
-    "ListLinks": {},
-    "GetOverview": {},
-    "ListServiceHealth": {},
-    "ListNodeHealth": {},
-    "ListInstances": {"node": "n1"},
-    "ListChanges": {},
-    "GetServiceHistory": {"service": "web"},
-    "CountUnrunChecks": {},
-    "GetNodeImpact": {"node": "n1"},
-    "ListLocks": {},
-    "Find": {"query": "web"},
-    "CreateQuery": {"query": {"name": "new", "service": {"service": "web"}}},
-    "UpdateQuery": {"query": {"id": QUERY, "name": "query", "service": {"service": "db"}}},
-    "DeleteQuery": {"id": QUERY},
-    "ListQueries": {},
-    "ExplainQuery": {"query": "query"},
-    "SaveSnapshot": {},
-    "RestoreSnapshot": {"header": {}},
-    "SetAclRecord": {"record": {"policy": {"name": "new"}}, "create": True},
-    "CreateInvitation": {},
-    "ListAdmittedNodes": {},
-    "SetNodePolicies": {"name": "n1"},
-    "RemoveAdmittedNode": {"name": "nobody"},
-    "CloneAclToken": {"accessor_id": TOKEN},
-    "DeleteAclRecord": {"kind": acl_pb2.ACL_KIND_POLICY, "id": POLICY},
-    "GetAclRecord": {"kind": acl_pb2.ACL_KIND_ROLE, "id": ROLE},
-    "WatchAclRecords": {"tokens": True},
-    "ListAclRecords": {"kind": acl_pb2.ACL_KIND_TOKEN},
-}
-"""The requests that show or change something if the caller may."""
 ELSEWHERE = {"AuthorizeOperation", "MirrorKeyChange", "RemoveServer", "RenewSessions"}
 """What they do is seen neither in the answer nor in the log."""
 NOT_RECORDS = {

@@ -29,7 +29,7 @@ from ..acl.logins.credentials import CURVE, pem, signed
 from ..conftest import World, stop
 from ..guarded import MANAGEMENT, QUERY, SESSION, in_process, on_stream, settings, start, token
 from ..helpers import ID_1, ID_2, Book, load, op, save, service
-from .test_audit import TOUCHED
+from .audited_commands import TOUCHED
 
 R = b"r" * 16
 AS_RELEASED = str(uuid.uuid5(uuid.NAMESPACE_OID, R.hex()))

@@ -14,7 +14,7 @@ from prometheus_client import REGISTRY
 from rostra.agent.tls.authority import make_authority
 from rostra.agent.tls.material import utc_now
 from rostra.catalog.selection.small import MAX_LISTED, MAX_LOOKED_AT, MAX_SHARED_BYTES
-from rostra.common.model.access import AccessKind, AuthMethod, Policy, RemoveAccess, SetAccess, Token, digest
+from rostra.common.model.access import AccessKind, AuthMethod, Policy, Token
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.key_answers import KeyPrefix
@@ -35,6 +35,7 @@ from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 from ..conftest import World, stop
 from ..guarded import MANAGEMENT, METHOD, SESSION, TOKEN, settings, start, token
 from ..helpers import op
+from .callers import change_rules, delete_token
 
 APP = 'key_prefix "app/" { policy = "write" }'
 
@@ -44,21 +45,6 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     world = await start(settings(tmp_path))
     yield world
     await stop(world.task)
-
-
-async def delete_token(world: World, secret: str) -> None:
-    found = world.role.driver.state.store.access.tokens.find(digest(secret))
-    assert found is not None
-    await world.role.writes.write(RemoveAccess(AccessKind.TOKEN, found.accessor_id))
-
-
-async def change_rules(world: World, secret: str, rules: str) -> None:
-    access = world.role.driver.state.store.access
-    found = access.tokens.find(digest(secret))
-    assert found is not None
-    policy = access.policies.get(found.policies[0].id)
-    assert policy is not None
-    await world.role.writes.write(SetAccess(replace(policy, rules=rules)))
 
 
 async def test_a_filter_expression_and_metadata_say_nothing_about_hidden_records(world: World) -> None:

@@ -16,14 +16,12 @@ from rostra.common.model.catalog import Check, Deregistration, Node, Registratio
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction
 from rostra.common.rpc import time_slices
 from rostra.common.rpc.caller import acting_for
-from rostra.v1.catalog_pb2 import WatchServiceInstancesRequest
-from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from rostra.v1.keys_pb2 import WatchKeysRequest
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 
 from ..conftest import World, stop
 from ..guarded import MANAGEMENT, settings, start, token
-from .test_rights_in_services import change_rules, delete_token
+from .callers import change_rules, delete_token, watch
 
 WEB = 'service "web" { policy = "read" } '
 
@@ -33,12 +31,6 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     world = await start(settings(tmp_path))
     yield world
     await stop(world.task)
-
-
-def watch(world: World, secret: str = MANAGEMENT, service: str = "web", **fields: Any) -> Any:
-    request = WatchServiceInstancesRequest(service=service, **fields)
-    with acting_for(secret):
-        return CatalogServiceStub(world.channel).WatchServiceInstances(request)
 
 
 async def nodes(call: Any) -> list[str]:

@@ -22,8 +22,8 @@ from rostra.common.model.changes import CommandGroup
 from rostra.common.model.sessions import DestroySession
 from rostra.v1.console_pb2 import GetServiceHistoryRequest, ListChangesRequest, ListChangesResponse
 
-from ..backup.test_restore import restore
-from ..core.test_snapshot import REQUESTS
+from ..backup.restoring import restore
+from ..core.strategies import REQUESTS
 from ..helpers import ID_1, Book, alive, check, load, op, registration, save, service, session
 
 BAD = HealthStatus.CRITICAL

@@ -14,7 +14,7 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.key_history import HistoryChange
 from rostra.v1.keys_pb2 import HISTORY_VERB_ENABLE
 
-from ..core.test_access import book as book
+from ..core.acl_state import book as book
 from ..helpers import ID_1, alive, check, load, op, registration, save, service, session
 
 RECORDS = 300

@@ -13,7 +13,7 @@ from rostra.common.model.keys import CatalogVerb, CheckOperation
 from rostra.common.model.topics import ANY_CHECKS, check_key
 from rostra.v1 import command_pb2
 
-from ..backup.test_restore import restore
+from ..backup.restoring import restore
 from ..helpers import ID_1, ID_2, Book, alive, check, load, registration, save, service
 
 BAD = HealthStatus.CRITICAL

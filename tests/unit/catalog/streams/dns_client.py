@@ -17,7 +17,7 @@ from rostra.dns.recursion import NoRecursion
 from rostra.dns.responder import Responder
 from rostra.errors import NotReady
 
-from .test_first_questions import agent_at, catalogs, result_of
+from .dns_agent import agent_at, catalogs, result_of
 
 
 class DnsClient:

@@ -23,7 +23,7 @@ from rostra.v1 import catalog_stream_pb2 as pb
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..guarded import settings, start
-from .test_watch import next_event
+from .watching import next_event
 
 LONG = "x" * 20_000
 LIMIT = 64 * 1024

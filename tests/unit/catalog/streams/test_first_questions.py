@@ -3,130 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-import random
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 
-import dns.message
-import dns.rcode
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rostra.common.model.access import Link, Policy, SetAccess, Token
+from rostra.common.model.access import SetAccess
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service, Weights
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.role_clients.catalog_stream import WatchStream
-from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.dns.core.core import Core
-from rostra.dns.core.settings import DnsSettings
-from rostra.dns.core.wire import Transport
-from rostra.dns.recursion import make_recursion
-from rostra.dns.responder import Responder
 from rostra.errors import NotReady
-from rostra.gateway.api.discovery import lookups
-from rostra.gateway.api.discovery.fragments import Fragments
-from rostra.views.callers import DownPolicy
-from rostra.views.hub import Hub
-from rostra.views.limited_reader import LimitedReader
-from rostra.views.reader import Reading
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.sizes import sized
 from tests.support.virtual_time import in_virtual_time, run
 from tests.support.waiting import until
 
-from ..two_datacenters import Datacenters, two_datacenters
+from .dns_agent import PLACES, WEB, agent_at, catalogs, hide, result_of
 
-POLICY, ACCESSOR, SECRET = (f"cccccccc-0000-4000-8000-00000000000{number}" for number in range(3))
 NODES, SERVICES = ("a", "B", "c"), ("web", "Db")
-WEB = Topic(TopicKind.SERVICE, "web")
 TOPICS = [*(Topic(TopicKind.SERVICE, name) for name in SERVICES), *(Topic(TopicKind.NODE, name) for name in NODES)]
-PLACES = ("server", "client", "other datacenter")
-
-
-class Agent:
-    """Reads the catalog of east with the token ``SECRET``."""
-
-    def __init__(self, both: Datacenters, place: str) -> None:
-        self.server = both.west[0] if place == "other datacenter" else both.east[0]
-        self.upstreams = [Upstream(self.server.address, InProcessChannel(self.server.door))]
-        upstreams = FixedUpstreams(self.upstreams)
-        upstreams.candidates = lambda: self.upstreams
-        self.hub = Hub(
-            upstreams,
-            self.server.identity,
-            datacenter="east" if place == "other datacenter" else "",
-            down_policy=DownPolicy.KEEP,
-            near_topics=self.server.role.stream_servicer.questions if place == "server" else None,
-            rng=random.Random(1),
-        )
-        self.reader = LimitedReader(self.hub, self.hub.callers, lambda: SECRET)
-        self.tasks = asyncio.TaskGroup()
-
-    async def catch_up(self) -> None:
-        await self.hub.read((), Consistency.DEFAULT)
-        await self.hub.callers.rights(SECRET)
-
-    def dns(self, name: str, qtype: str = "A", **changed: float) -> asyncio.Future[bytes]:
-        """Asks as a socket does. The same records and weights always give the same order."""
-        chosen, rng = DnsSettings(datacenter="east", **changed), random.Random(1)
-        responder = Responder(Core(chosen, rng), self.reader, make_recursion(chosen, rng))
-        responder.tasks = self.tasks
-        responder.freshness.update()
-        question = (dns.message.make_query(f"{name}.consul", qtype, use_edns=0, id=1).to_wire(), Transport.UDP, "127.0.0.1")
-        outcome, response = responder.try_answer(*question), asyncio.get_running_loop().create_future()
-        if isinstance(outcome, bytes):
-            response.set_result(outcome)
-        else:
-            assert responder.defer(outcome, *question, response.set_result)
-        return response
-
-    async def read(self, topic: Topic, consistency: Consistency = Consistency.DEFAULT) -> Reading:
-        """Reads as the gateway does."""
-        barrier = None if consistency is Consistency.STALE else await self.hub.barrier(consistency)
-        topics, told = (await self.hub.callers.rights(SECRET)).see((topic,)), asyncio.get_running_loop().create_future()
-        if reading := self.hub.peek(topics, barrier):
-            return reading
-        return await (told if self.hub.ask(topics[0], told.set_result, consistency) else self.hub.read(topics, consistency))
-
-    async def health(self, service: str, tags: tuple[str, ...], passing: bool, consistency: Consistency) -> tuple[object, ...]:
-        lookup = lookups.health_service(Fragments("east"), service, tags, (), passing=passing)
-        reading = await self.read(lookup.topics[0], consistency)
-        return lookup.render(reading.views), reading.views[0].hides, reading.contact.known_leader, reading.consistency
-
-
-@asynccontextmanager
-async def agent_at(both: Datacenters, place: str) -> AsyncIterator[Agent]:
-    agent = Agent(both, place)
-    async with agent.tasks:
-        task = agent.tasks.create_task(agent.hub.run())
-        await agent.catch_up()
-        yield agent
-        task.cancel()
-
-
-def hide(name: str, *, create: bool = False) -> SetAccess:
-    """Lets the token see all but the node or service of this name."""
-    rules = " ".join(f'{kind}_prefix "" {{ policy = "read" }} {kind} "{name}" {{ policy = "deny" }}' for kind in ("node", "service"))
-    return SetAccess(Policy(POLICY, "reader", rules=rules), create=create)
-
-
-@asynccontextmanager
-async def catalogs() -> AsyncIterator[Datacenters]:
-    async with two_datacenters(east=1) as both:
-        for command in (
-            hide("nothing", create=True),
-            SetAccess(Token(ACCESSOR, SECRET, policies=(Link(POLICY),)), create=True),
-            Registration(Node("a", "10.0.0.1"), service=Service("web", "web")),
-        ):
-            await both.east[0].role.writes.write(command)
-        yield both
-
-
-def result_of(response: bytes) -> tuple[str, ...]:
-    message = dns.message.from_wire(response)
-    return dns.rcode.to_text(message.rcode()), *sorted(str(record) for records in message.answer for record in records)
 
 
 @st.composite

@@ -12,7 +12,8 @@ from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.errors import NoLeader
 from tests.support.virtual_time import in_virtual_time
 
-from .test_first_questions import SECRET, WEB, agent_at, catalogs, hide
+from .dns_agent import SECRET, WEB, agent_at, catalogs, hide
+from .watching import record_requests
 
 FRESH = [Consistency.DEFAULT, Consistency.CONSISTENT]
 ON_B = Registration(Node("b", "10.0.0.2"), service=Service("web", "web"))
@@ -26,18 +27,6 @@ def ask(agent, consistency):
 
 def nodes(reading):
     return [instance.node.name for instance in reading.views[0].values()]
-
-
-def record_requests(agent, monkeypatch):
-    sent, write = [], WatchStream.write
-
-    def record(stream, message):
-        if stream is agent.hub._watch_driver._stream:
-            sent.extend(each.WhichOneof("content") for each in message.batch.requests or [message])
-        return write(stream, message)
-
-    monkeypatch.setattr(WatchStream, "write", record)
-    return sent
 
 
 def hold_rounds(server, monkeypatch):

@@ -15,8 +15,8 @@ from rostra.errors import NotReady
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
-from .test_first_questions import SECRET, WEB, agent_at, catalogs, hide, result_of
-from .test_fresh_questions import record_requests
+from .dns_agent import SECRET, WEB, agent_at, catalogs, hide, result_of
+from .watching import record_requests
 
 ON_A, FAILS = ("NOERROR", "10.0.0.1"), ("SERVFAIL",)
 DB = Topic(TopicKind.SERVICE, "db")

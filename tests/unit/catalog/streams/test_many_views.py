@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -24,7 +24,6 @@ from rostra.views.callers import DownPolicy
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.subscriptions import table
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from rostra.views.view import View, size_of
 from tests.support.waiting import until
 
@@ -32,25 +31,11 @@ from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..guarded import SESSION, settings, start, token
 from ..helpers import check, op, registration
+from .watching import AddHub
+from .watching import add_hub as add_hub
 
 WEB = Topic(TopicKind.SERVICE, "web")
 LARGE = bytes(100_000)
-
-AddHub = Callable[..., Hub]
-
-
-@pytest.fixture
-async def add_hub() -> AsyncIterator[AddHub]:
-    tasks: list[asyncio.Task[None]] = []
-
-    def add(world: World, **more: Any) -> Hub:
-        hub = Hub(FixedUpstreams([Upstream("here", world.channel)]), IDENTITY, **more)
-        tasks.append(asyncio.create_task(hub.run()))
-        return hub
-
-    yield add
-    for task in tasks:
-        await stop(task)
 
 
 @pytest.fixture

@@ -15,9 +15,9 @@ from rostra.views.node_names import MIN_NAMES, NODES_PER_NAME
 from rostra.views.upstreams import FixedUpstreams
 from tests.support.virtual_time import in_virtual_time
 
-from . import test_first_questions
+from . import dns_agent
+from .dns_agent import PLACES, hide
 from .dns_client import dns_client
-from .test_first_questions import PLACES, hide
 
 IDLE_S = 8.0
 FLEET = [Registration(Node(f"Host{number}", f"10.1.0.{number}")) for number in range(100)]
@@ -25,7 +25,7 @@ FLEET = [Registration(Node(f"Host{number}", f"10.1.0.{number}")) for number in r
 
 @pytest.fixture(autouse=True)
 def short_idle_time(monkeypatch):
-    monkeypatch.setattr(test_first_questions, "Hub", partial(Hub, limits=HubLimits(idle_s=IDLE_S)))
+    monkeypatch.setattr(dns_agent, "Hub", partial(Hub, limits=HubLimits(idle_s=IDLE_S)))
 
 
 async def resolve(client, *limits):
@@ -118,7 +118,7 @@ async def test_without_allow_stale_the_list_does_not_answer():
 
 @in_virtual_time
 async def test_names_resolve_without_room_for_the_list(monkeypatch):
-    monkeypatch.setattr(test_first_questions, "Hub", partial(Hub, limits=HubLimits(view_bytes=10_000)))
+    monkeypatch.setattr(dns_agent, "Hub", partial(Hub, limits=HubLimits(view_bytes=10_000)))
     async with dns_client() as client:
         await load_list(client)
         await resolve(client, 100)

@@ -18,8 +18,8 @@ from rostra.dns.core.wire import Rcode, RRType, pack_name
 from rostra.errors import BadRequest
 from tests.support.virtual_time import in_virtual_time
 
+from .dns_agent import hide
 from .dns_client import dns_client
-from .test_first_questions import hide
 
 ADDRESS = "10.9.9.9"
 

@@ -19,7 +19,6 @@ from rostra.common.role_clients.messages import (
     SnapshotPart,
     Subscribe,
     Unsubscribe,
-    WatchEvent,
     WriteResult,
 )
 from rostra.errors import BadRequest, Conflict, NoLeader, NotReady
@@ -27,14 +26,7 @@ from tests.support.virtual_time import stopped_clock
 
 from ..conftest import World, stop
 from ..helpers import ID_1, ID_2, alive, registration, service
-
-
-async def next_event(watch: WatchStream) -> WatchEvent:
-    """The next one but for contact."""
-    while True:
-        event = await watch.receive()
-        if not isinstance(event, Contact):
-            return event
+from .watching import next_event
 
 
 async def snapshot(watch: WatchStream) -> tuple[int, list[str]]:

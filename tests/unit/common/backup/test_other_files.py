@@ -13,7 +13,7 @@ import pytest
 from rostra.common.backup.seal import seal
 from rostra.common.backup.sources import list_backups
 
-from .test_newest import RECIPIENT, A, Place
+from .destination import RECIPIENT, A, Place
 
 NOISE = random.Random(1).randbytes(200_000)
 

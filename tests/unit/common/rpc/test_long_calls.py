@@ -17,7 +17,7 @@ from rostra.v1.catalog_pb2 import ListServiceInstancesRequest
 from rostra.v1.common_pb2 import ReadOptions
 from tests.support.waiting import until
 
-from .test_unreadable import channel_to
+from .sockets import channel_to
 
 LONG = "x" * 20_000
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import logging
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -14,26 +13,15 @@ from grpc import aio
 
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.gossip import GossipClient
-from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc
 from rostra.errors import Unavailable
 from rostra.v1 import dns_pb2
 from tests.unit.catalog.listing_client import ListingClient
 
+from .sockets import channel_to
+
 GARBAGE = b"\xff\xff\xff"
-
-
-@contextlib.asynccontextmanager
-async def channel_to(handlers: Handlers, folder: Path) -> AsyncIterator[aio.Channel]:
-    door = Door("door", [f"unix:{folder}/d.sock"], handlers, {})
-    await door.start()
-    try:
-        async with connect(f"unix:{folder}/d.sock") as channel:
-            yield channel
-    finally:
-        await door.stop()
 
 
 @pytest.mark.parametrize("method", ["Unary", "Watch", "Both"])

@@ -11,7 +11,7 @@ import pytest
 from rostra.common.telemetry import logs
 from rostra.common.telemetry.frequent import FrequentEvent
 
-from .test_logs import _root  # noqa: F401 - restores the log
+from .root_logger import _root  # noqa: F401 - restores the log
 
 LOG = logging.getLogger("rostra.gateway.http")
 EVENT = FrequentEvent(LOG, "request finished", "url", "from", "status")

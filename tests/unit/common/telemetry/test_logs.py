@@ -6,7 +6,6 @@ import json
 import logging
 import os
 import stat
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -17,17 +16,7 @@ from rostra.common.telemetry import logs
 from rostra.common.telemetry.log_queue import MAX_BYTES
 from rostra.common.telemetry.report import log_metrics
 
-
-@pytest.fixture(autouse=True)
-def _root() -> Iterator[None]:
-    root = logging.getLogger("rostra")
-    handlers, level, propagate = list(root.handlers), root.level, root.propagate
-    yield
-    for handler in set(root.handlers) - set(handlers):
-        root.removeHandler(handler)
-        handler.close()
-    root.setLevel(level)
-    root.propagate = propagate
+from .root_logger import _root as _root
 
 
 def test_text_has_time_level_module_event_and_fields(capsys: pytest.CaptureFixture[str]) -> None:

@@ -28,7 +28,7 @@ from rostra.errors import BadRequest
 from rostra.v1 import catalog_pb2, command_pb2, consensus_pb2, raft_pb2
 from tests.support.connector import PlainConnector
 
-from ..raft.test_driver import last_index, leading
+from ..raft.single_server import last_index, leading
 
 IDENTITY = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 UNKNOWN = PeerId("stranger", "s")

@@ -14,7 +14,9 @@ from rostra.consensus.core.ready import Options
 from rostra.consensus.core.timing import READ_PATIENCE_S
 from rostra.errors import Busy, Conflict, NotFound, NotLeader
 
+from .. import helpers
 from ..helpers import CLUSTER, TIMING, Cluster, Server
+from . import mutants
 
 
 def voted(server: Server) -> list[messages.VoteResponse]:
@@ -1202,3 +1204,22 @@ def test_timestamps_never_fall_even_when_the_clock_does() -> None:
         leader.core.propose([b"x"], cluster.now + later_s)
     first, *others = (entry.time_ns for entry in leader.core.log.slice(2, 6))
     assert [round((each - first) / 1e9) for each in others] == [5, 5, 7]
+
+
+@pytest.mark.parametrize(
+    ("core", "test"),
+    [
+        (mutants.CommitsOldTerms, test_3_6_2_figure_3_7_an_entry_of_an_older_term_is_not_committed_by_counting),
+        (mutants.VotesAfterRestart, test_6_4_1_a_restarted_server_grants_no_vote_for_the_longest_time_it_may_have_promised),
+        (mutants.JoinsASentRound, test_6_4_a_quorum_read_waits_for_a_round_that_was_sent_after_it_came),
+        (mutants.ChangesBeforeOwnTerm, test_4_1_no_change_before_an_entry_of_the_own_term_is_committed),
+        (mutants.SendsVotesAtOnce, test_3_8_a_vote_is_not_sent_before_it_is_on_disk),
+        (mutants.LeaseFromReceipt, test_6_4_1_the_lease_runs_from_the_send_time_for_nine_tenths_of_the_promise),
+    ],
+    ids=lambda value: value.__name__,
+)
+def test_the_fault_is_found(core, test, monkeypatch):
+    test()
+    monkeypatch.setattr(helpers, "Core", core)
+    with pytest.raises((AssertionError, pytest.fail.Exception)):
+        test()

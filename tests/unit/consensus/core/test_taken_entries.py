@@ -12,8 +12,8 @@ from rostra.common.model.consensus import CommittedEntry
 from rostra.consensus.service.attachment import FEW_ENTRIES, Attachment, Restore
 
 from ..helpers import Cluster
-from ..raft.test_driver import Open, commands_until, last_index, leading, open_stores  # noqa: F401
-from ..storage.test_store import snapshot
+from ..raft.single_server import Open, commands_until, last_index, leading, open_stores  # noqa: F401
+from ..storage.stored import snapshot
 
 
 async def test_entries_are_delivered_by_a_call_or_by_the_stream_but_never_twice(open_stores: Open) -> None:  # noqa: F811

@@ -17,8 +17,8 @@ from rostra.v1.consensus_pb2 import ServerContacts
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
+from .proposals import commands_in, propose
 from .servers import Cluster
-from .test_servers import commands_in, propose
 
 
 async def started(cluster, names):

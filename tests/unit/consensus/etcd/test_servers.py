@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from rostra.common.model.consensus import Committed
-from rostra.consensus.core.model import EntryKind, ReadMode
+from rostra.consensus.core.model import ReadMode
 from rostra.consensus.etcd import snapshots
 from rostra.consensus.etcd.membership import EtcdMembership
 from rostra.consensus.etcd.methods import delete, put, transaction
@@ -20,16 +20,8 @@ from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
 from .link import Faults
-from .servers import KEYS, Cluster, OneServer, Streams
-
-
-async def propose(server: OneServer, *commands: str, **options: Any) -> list[Any]:
-    return await server.consensus.propose([command.encode() for command in commands], **options)
-
-
-def commands_in(cluster: Cluster) -> list[str]:
-    return [command.decode() for batch in cluster.batches().values() if batch.kind == EntryKind.COMMAND for command in batch.commands]
-
+from .proposals import commands_in, propose, propose_all
+from .servers import KEYS, Cluster, Streams
 
 # -- writes ----------------------------------------------------------------------------------------------------------
 
@@ -89,11 +81,6 @@ async def test_a_server_does_not_write_before_it_has_read_the_log() -> None:
             late.consensus.propose_if_leader([b"early"])
         assert isinstance((await propose(late, "early"))[0], Committed)
         assert late.link.transactions < 20  # none that had to fail
-
-
-async def propose_all(server: OneServer, count: int) -> None:
-    for number in range(count):
-        await propose(server, f"{server.name}{number}")
 
 
 @in_virtual_time

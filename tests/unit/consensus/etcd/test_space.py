@@ -19,8 +19,8 @@ from rostra.etcd import wire_pb2
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
+from .proposals import commands_in, propose, propose_all
 from .servers import KEYS, Cluster, OneServer
-from .test_servers import commands_in, propose, propose_all
 
 
 def names_a_snapshot(request: wire_pb2.TxnRequest) -> bool:

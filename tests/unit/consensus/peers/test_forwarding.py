@@ -35,8 +35,8 @@ from tests.support.connector import PlainConnector
 from tests.support.waiting import until
 
 from ..helpers import Cluster
-from ..raft.test_driver import leading
-from ..service.test_attach import IDENTITY
+from ..raft.single_server import leading
+from ..service.servers import IDENTITY
 
 LEADER = PeerId(IDENTITY.id, "s1")
 

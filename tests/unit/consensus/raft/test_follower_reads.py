@@ -8,7 +8,7 @@ from pathlib import Path
 from rostra.consensus.core.messages import ReadIndexQuery
 from rostra.consensus.core.model import ReadMode
 
-from .test_driver_cluster import cluster, leader_of
+from .network import cluster, leader_of
 
 
 async def test_a_read_that_is_given_up_is_forgotten(tmp_path: Path) -> None:

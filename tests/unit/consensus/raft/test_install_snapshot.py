@@ -28,7 +28,7 @@ from rostra.errors import BadRequest, Conflict, RostraError, Timeout, Unavailabl
 from rostra.v1 import raft_pb2, raft_pb2_grpc
 from tests.support.waiting import until
 
-from .test_driver import running
+from .single_server import running
 
 LEADER = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 RECEIVER = Identity("n2", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a12", "dc1", "127.0.0.2", "127.0.0.2", server=True)

@@ -27,8 +27,8 @@ from rostra.errors import Unavailable
 from tests.support.waiting import until
 
 from ..helpers import CLUSTER, Cluster, Server
-from ..storage.test_store import entry, snapshot
-from .test_driver import Open, chunks, commands_until, leading, open_stores, running  # noqa: F401
+from ..storage.stored import entry, snapshot
+from .single_server import Open, chunks, commands_until, leading, open_stores, running  # noqa: F401
 
 SIZES = [10_000, 100_000, 500_000]
 MB = 1_000_000

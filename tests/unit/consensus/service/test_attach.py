@@ -9,7 +9,6 @@ from random import Random
 
 import pytest
 
-from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import AttachStream, ConsensusClient, Entries, SnapshotStart
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
@@ -25,9 +24,9 @@ from rostra.v1 import consensus_pb2_grpc
 from tests.support.connector import PlainConnector
 from tests.support.waiting import until
 
-from ..raft.test_driver import last_index, leading
+from ..raft.single_server import last_index, leading
+from .servers import IDENTITY
 
-IDENTITY = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 COMMAND = bytes(400_000)
 
 

@@ -23,7 +23,7 @@ from rostra.v1.consensus_pb2 import ConsensusServiceGetStatusRequest, ServerLink
 from tests.support.virtual_time import in_virtual_time
 from tests.unit.consensus.etcd.servers import Cluster
 
-from .test_succession import WITHIN_S, raft
+from .servers import WITHIN_S, raft
 
 CLIENTS = {f"client-{number}" for number in range(20)}
 each_engine = pytest.mark.parametrize("engine", ["raft", "etcd"])

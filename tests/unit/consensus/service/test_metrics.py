@@ -20,8 +20,8 @@ from rostra.gateway.api.agent.metrics import CounterRecord, metrics_record
 from tests.support.waiting import until
 
 from ..helpers import Cluster
-from ..raft.test_driver import leading
-from ..raft.test_driver_cluster import TIMING, cluster, leader_of
+from ..raft.network import TIMING, cluster, leader_of
+from ..raft.single_server import leading
 
 HELD_UP_S = 0.1
 

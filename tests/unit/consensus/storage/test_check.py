@@ -4,25 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import os
-import random
 import signal
 import sys
-from collections.abc import AsyncIterator
 from pathlib import Path
 
 import lmdb
 import pytest
 
-from rostra.common.model.identity import Identity
-from rostra.common.role_clients.gossip import MemberEvent, Settled
 from rostra.consensus.core.model import Entry, HardState, Write
-from rostra.consensus.core.timing import DEVELOPMENT_TIMING
-from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
 from rostra.consensus.storage import check
 from rostra.consensus.storage.check import StoreCheck
 from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.storage import StorageDamaged
-from tests.support.connector import PlainConnector
+
+from .stored import role_on
 
 
 @pytest.fixture
@@ -121,17 +116,6 @@ def test_a_first_start_that_was_ended_before_it_wrote_is_no_damage(tmp_path: Pat
     StoreCheck(folder).before_start()
     LmdbStore(folder).close()
     assert check.check_here(folder) == 0
-
-
-class NoGossip:
-    async def watch_members(self, pool: str = "lan") -> AsyncIterator[MemberEvent]:
-        await asyncio.get_running_loop().create_future()
-        yield Settled()
-
-
-def role_on(folder: Path) -> ConsensusRole:
-    identity = Identity("n1", "n1", "dc1", "127.0.0.1", "127.0.0.1", server=True)
-    return ConsensusRole(identity, ConsensusSettings(DEVELOPMENT_TIMING, folder), NoGossip(), PlainConnector(), random.Random(1))
 
 
 def flip_a_bit_of_an_entry(folder: Path) -> None:

@@ -15,8 +15,7 @@ from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.snapshots import FileSnapshots
 from rostra.consensus.storage.storage import StorageDamaged
 
-from .test_check import role_on
-from .test_store import entry, snapshot
+from .stored import entry, role_on, snapshot
 
 WRITES = 60
 BLOCK = 4096

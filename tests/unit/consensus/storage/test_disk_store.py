@@ -17,7 +17,7 @@ from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.storage import StorageDamaged, StorageFailed, StorageFull
 from rostra.errors import Unsupported
 
-from .test_store import entries, entry, snapshot
+from .stored import entries, entry, snapshot
 
 WRITES = 6
 

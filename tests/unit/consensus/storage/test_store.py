@@ -17,12 +17,13 @@ import lmdb
 import msgspec
 import pytest
 
-from rostra.consensus.core.configuration import Configuration
-from rostra.consensus.core.model import Entry, EntryKind, HardState, PeerId, Recovered, SnapshotMeta, Write
+from rostra.consensus.core.model import EntryKind, HardState, PeerId, Recovered, Write
 from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.storage import MemoryStore, StorageDamaged, StorageFailed, StorageFull, Store
 from rostra.errors import Conflict, Unsupported
+
+from .stored import entries, entry, snapshot
 
 Reopen = Callable[[], Store]
 
@@ -43,18 +44,6 @@ def reopen(request: pytest.FixtureRequest, tmp_path: Path) -> Reopen:
         return opened[0]
 
     return again
-
-
-def entry(index: int, term: int = 1, data: bytes = b"x", kind: EntryKind = EntryKind.COMMAND) -> Entry:
-    return Entry(index, term, int(kind), 1000 + index, data)
-
-
-def entries(low: int, high: int, term: int = 1) -> list[Entry]:
-    return [entry(index, term, b"%d/%d" % (index, term)) for index in range(low, high)]
-
-
-def snapshot(index: int, term: int = 1) -> SnapshotMeta:
-    return SnapshotMeta("id", "cluster", index, term, 1000 + index, Configuration("cluster").encode(), 1)
 
 
 def recovered(reopen: Reopen) -> tuple[Store, Recovered]:

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import gzip
-import json
 import re
 from base64 import b64encode
 from collections.abc import AsyncIterator
 from hashlib import sha256
-from html.parser import HTMLParser
 
 import pytest
 
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings
 
-from ..conftest import Response, World
+from ..conftest import World
+from .pages import Page, resolved
 
 BROWSER = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8"}
 
@@ -26,52 +25,6 @@ async def console() -> AsyncIterator[World]:
     await world.start(GatewaySettings(console=ConsoleSettings(enabled=True)))
     yield world
     await world.stop()
-
-
-def resolved(path: str, link: str) -> str:
-    """Where a relative link on the page at ``path`` leads. Browsers count empty segments (https://url.spec.whatwg.org/#path-state)."""
-    segments = path.partition("?")[0].split("/")[:-1]
-    for part in link.split("/"):
-        if part == "..":
-            del segments[max(1, len(segments) - 1) :]
-        elif part != ".":
-            segments.append(part)
-    return "/".join(segments)
-
-
-class Page(HTMLParser):
-    """What a browser finds in a page: addresses by the tag that has them, and the text of elements with an ID."""
-
-    def __init__(self, response: Response) -> None:
-        super().__init__()
-        self.links: dict[str, str] = {}
-        self.texts: dict[str, str] = {}
-        self.elements: list[str] = []
-        self._open = ""
-        assert (response.status, response.headers["content-type"]) == (200, "text/html; charset=utf-8")
-        self.feed(response.text)
-
-    def handle_starttag(self, tag: str, attributes: list[tuple[str, str | None]]) -> None:
-        found = {name: value or "" for name, value in attributes}
-        self.elements.append(tag)
-        if address := found.get("href") or found.get("src"):
-            self.links[found.get("rel", tag)] = address
-        self._open = found.get("id", "")
-        if self._open:
-            self.texts[self._open] = ""
-
-    def handle_endtag(self, tag: str) -> None:
-        self._open = ""
-
-    def handle_data(self, data: str) -> None:
-        if self._open:
-            self.texts[self._open] += data
-
-    @property
-    def settings(self) -> dict[str, object]:
-        found = json.loads(self.texts["settings"])
-        assert isinstance(found, dict)
-        return found
 
 
 PATHS = [

@@ -6,29 +6,16 @@ import time
 import zlib
 
 import pytest
-from msgspec.structs import replace
 
-from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.members import MemberStatus
 from rostra.errors import NoLeader, Unavailable
 from rostra.gateway.console.cluster import by_autopilot, by_gossip
 from rostra.v1 import common_pb2
 from rostra.v1 import console_pb2 as console
 
-WELL = AutopilotServer(
-    id="id-1", name="s1", address="10.0.0.1:8300", serf_status="alive", version="0.1.0", leader=True, voter=True, last_contact_ms=0,
-    last_term=4, last_index=81_204, healthy=True, stable_since_ns=5_000_000,
-)  # fmt: skip
-
-
-def state(*others, spare=0):
-    return AutopilotState(AutopilotConfiguration(), [WELL, *others], spare)
-
-
-def server(name, **fields):
-    return replace(WELL, id=name, name=name, leader=False, **fields)
+from .servers import member, server, state, with_tags
 
 
 def test_healthy_servers_say_how_many_may_fail():
@@ -58,10 +45,6 @@ def test_an_unhealthy_server_has_a_reason(fields, reason):
 def test_a_server_whose_log_is_unknown_is_not_behind_by_the_whole_index():
     row = by_autopilot(state(server("s2", healthy=False, voter=False, last_index=0, last_contact_ms=None)))["servers"][1]
     assert (row["last_index"], row["behind"], row["reason"]) == (0, 0, "it has not answered the leader yet")
-
-
-def member(name, status=MemberStatus.ALIVE):
-    return Member(name, "10.0.0.1", 8301, {"role": "rostra", "dc": "dc1", "port": "8300", "id": name}, status, 1)
 
 
 def test_without_a_leader_gossip_says_which_servers_are_alive():
@@ -113,11 +96,6 @@ async def test_now_and_cluster_are_shown_while_gossip_does_not_answer(world):
     cluster = (await world.get("/v1/console/cluster")).json
     assert (cluster["state"], cluster["members_known"]) == ("passing", False)
     assert (await world.get("/v1/console/now")).json["certificates"] is None
-
-
-def with_tags(name, status=MemberStatus.ALIVE, **tags):
-    found = member(name, status)
-    return replace(found, tags={**found.tags, **tags})
 
 
 async def test_now_has_the_certificates_of_all_nodes_that_end_soon(world):

@@ -12,7 +12,7 @@ import pytest
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings, Limits
 
 from ..conftest import Connection, Response, World
-from .test_console import Page, resolved
+from .pages import Page, resolved
 
 AGENT = "127.0.0.1:8500"
 NODE = b'{"Node":"x","Address":"192.0.2.1"}'

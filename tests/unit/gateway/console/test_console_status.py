@@ -20,7 +20,7 @@ from rostra.gateway.console.cluster import by_autopilot, by_gossip
 from rostra.gateway.console.verdicts import MB, OwnToken, State, Verdict
 from tests.support.virtual_time import in_virtual_time
 
-from .test_console_cluster import member, server, state, with_tags
+from .servers import member, server, state, with_tags
 
 
 def seen(cluster, hidden=()):

@@ -11,7 +11,7 @@ from rostra.common.model.troubles import KINDS, MAX_TAG_CHARACTERS, Trouble, tro
 from rostra.gateway.console import verdicts
 from rostra.gateway.console.troubles import WELL, Sight, of_refusal, of_troubles
 
-from .test_console_cluster import member, with_tags
+from .servers import member, with_tags
 
 ROOT = Path(__file__).parents[4]
 

@@ -12,7 +12,7 @@ from rostra.gateway.reads.batches import Batch
 from rostra.views.barriers import Barrier
 
 from ..conftest import World
-from ..server.test_ways import fill
+from ..server.dialects import fill
 
 
 class Reader:

@@ -14,22 +14,8 @@ from rostra.gateway.server.protocol import HttpProtocol
 from tests.support.virtual_time import pending_for
 from tests.support.waiting import until
 
-from ..conftest import Connection, World
-
-
-async def block(world: World, target: str) -> Connection:
-    """A query that is parked."""
-    parked = world.blocked
-    connection = await world.connect()
-    connection.send("GET", target)
-    await until(lambda: world.blocked > parked)
-    return connection
-
-
-async def still_blocked(connection: Connection) -> bool:
-    for _ in range(20):
-        await asyncio.sleep(0)
-    return not connection.reader._buffer
+from ..conftest import World
+from .blocking import block, still_blocked
 
 
 async def test_index_zero_and_an_index_below_the_answers_never_block(world: World) -> None:

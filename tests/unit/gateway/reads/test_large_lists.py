@@ -42,9 +42,9 @@ from tests.support.waiting import until
 from tests.support.work import counted_lines
 from tests.unit.catalog.conftest import stop
 from tests.unit.catalog.guarded import MANAGEMENT, settings, start, token
-from tests.unit.catalog.streams.test_many_views import add_hub as add_hub
+from tests.unit.catalog.streams.watching import add_hub as add_hub
 
-from .test_blocking import block
+from .blocking import block
 
 META = ("node-meta=zone:1", "node-meta=zone:1&node-meta=zone:0")
 LISTS = {

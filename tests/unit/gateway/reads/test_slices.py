@@ -15,7 +15,7 @@ from rostra.gateway.settings import Limits
 from tests.support.waiting import until
 
 from ..conftest import World
-from ..server.test_ways import by_steps
+from ..server.dialects import by_steps
 
 NODES = slices.LARGE * 2
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
-from prometheus_client import REGISTRY
 
 from rostra.gateway.server.door import QUERIES_IN_A_TURN
 from rostra.gateway.server.protocol import HttpProtocol
@@ -13,6 +12,7 @@ from rostra.gateway.settings import Limits
 from tests.support.waiting import until
 
 from ..conftest import World
+from .refusals import refused
 
 WATCH = b"GET /v1/nothing?index=1 HTTP/1.1\r\nHost: localhost\r\n\r\n"
 OTHER = b"OPTIONS * HTTP/1.1\r\nHost: localhost\r\n\r\n"
@@ -27,10 +27,6 @@ def sending(world: World, data: bytes) -> HttpProtocol:
 
 def statuses(protocol: HttpProtocol) -> list[int]:
     return [int(call.args[0][9:12]) for call in protocol.transport.write.call_args_list]
-
-
-def refused(why: str) -> float:
-    return REGISTRY.get_sample_value("rostra_gateway_refused_total", {"why": why}) or 0.0
 
 
 async def test_other_requests_pass_a_burst_and_each_connection_keeps_its_order(world: World) -> None:

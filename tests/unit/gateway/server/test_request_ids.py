@@ -11,7 +11,7 @@ from rostra.common.model.catalog import Node, Registration
 from tests.support.waiting import until
 
 from ..conftest import World
-from .test_ways import fill
+from .dialects import fill
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
 REQUESTS = [

@@ -9,7 +9,7 @@ import re
 import pytest
 
 from ..conftest import World
-from .test_ways import fill, read_responses
+from .dialects import fill, read_responses
 
 TARGETS = [
     ("GET", "/v1/catalog/nodes?stale", 200),

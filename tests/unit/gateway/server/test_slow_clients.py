@@ -23,7 +23,7 @@ from tests.support.virtual_time import stopped_clock
 from tests.support.waiting import until
 
 from ..conftest import World
-from .test_bursts import refused
+from .refusals import refused
 
 REQUESTS = {
     "keep-alive": b"GET /v1/kv/large?raw HTTP/1.1\r\nHost: test\r\n\r\n",

@@ -5,149 +5,18 @@ from __future__ import annotations
 
 import asyncio
 import random
-import re
-from collections.abc import Sequence
-from dataclasses import dataclass
-from functools import partial
 
 import pytest
 
-from rostra.common.model.catalog import Check, HealthStatus, Node, Registration, Service
 from rostra.common.model.keys import KeyOperation, KeyVerb
-from rostra.errors import RostraError
-from rostra.gateway.http.answer import KEEPS, KEEPS_OLD, Answer, encode, error_answer
-from rostra.gateway.http.compression import compressed
-from rostra.gateway.http.heads import CONTINUE
-from rostra.gateway.server.door import Door
 from rostra.gateway.server.memo import MISSES, TRY_EVERY
 
 from ..conftest import World
-
-PATHS = [
-    *(f"/v1/catalog/{each}" for each in ("nodes", "services", "datacenters", "service/web", "service/none", "service/", "service")),
-    *(f"/v1/catalog/{each}" for each in ("node/n1", "node/N2", "node/nope", "node-services/n1", "nodes/", "nodes%0A", "se%72vice/w%65b")),
-    *(f"/v1/health/{each}" for each in ("node/n1", "checks/web", "service/web", "service/db", "state/any", "state/critical", "state/odd")),
-    *("/v1/status/leader", "/v1/agent/members", "/v1/agent/services", "/v1/kv/a", "/v1/acl/tokens", "/nope", "//v1/catalog/nodes"),
-    *("/v1/kv/a", "/v1/kv/a/../b", "/v1/kv/none", "/v1/kv/", "/v1/session/list", "/v1/session/info/x"),
-    *("/v1/health/service//web", "/v1/health/service/../state/any", "/v1/catalog/service/a%2F%2Fb", "/v1/catalog/node/%FF%FE"),
-]
-PARAMETERS = [
-    *("stale", "consistent", "leader", "pretty", "pretty=false", "cached", "passing", "passing=0", "passing=maybe", "tag=a", "tag=zz"),
-    *(
-        "node-meta=rack:1",
-        "node-meta=x",
-        "dc=dc1",
-        "dc=dc9",
-        "index=0",
-        "index=1&wait=1ms",  # an answer that never changed may be at 1: then it blocks
-        "index=x",
-        "wait=1s",
-        "wait=1",
-        "near=_agent",
-        "token=t",
-    ),
-    *("raw", "keys", "recurse", "separator=/"),
-    *("ns=x", "stale=%zz", "%", "tag=a&tag=b", "node-meta=rack:1&node-meta=zone", "max_stale=1s", "x=" + "a" * 3000),
-    *("filter=Node==n1", "filter=", "filter=%28", "filter=CheckID+contains+%22c%22", "%00=%FF", "=", "&&"),
-]
-DATE = re.compile(rb"Date: [^\r]*\r\n")
-
-
-def fill(world: World) -> None:
-    hub = world.hub
-    hub.apply(Registration(Node("n1", "127.0.0.1", meta={"rack": "1"}), service=Service("web", "web", tags=("a", "b"), port=80)))
-    hub.apply(Registration(Node("n2", "127.0.0.2"), service=Service("db", "db", meta={"k": "v"})))
-    hub.apply(Registration(Node("n1", "127.0.0.1", meta={"rack": "1"}), checks=(Check("n1", "c", "c", HealthStatus.WARNING),)))
-    hub.apply(KeyOperation(KeyVerb.SET, b"a", b"value"))
-
-
-def random_target(rng: random.Random) -> str:
-    parameters = "&".join(rng.sample(PARAMETERS, rng.choice([0, 0, 1, 1, 2, 3])))
-    return rng.choice(PATHS) + (f"?{parameters}" if parameters else "")
-
-
-@dataclass(frozen=True)
-class Dialect:
-    """One way to say a request, and what it changes in the answer: what comes before it, and what it says of its connection."""
-
-    line: str = "{method} {target} HTTP/1.1"
-    headers: tuple[tuple[str, str], ...] = ()
-    body: bytes = b""
-    before: bytes = b""
-    connection: bytes = KEEPS
-
-    def says(self, method: str, target: str, headers: Sequence[tuple[str, str]]) -> bytes:
-        lines = [self.line.format(method=method, target=target), *(f"{name}: {value}" for name, value in (*headers, *self.headers))]
-        return "\r\n".join([*lines, "", ""]).encode() + self.body
-
-
-CHUNKS = b'1;extension="a b"\r\n{\r\n0001\r\n}\r\n0\r\nX-Trailer: a\r\n\r\n'
-DIALECTS = [
-    Dialect(),
-    Dialect("{method} http://elsewhere:99{target} HTTP/1.1"),
-    Dialect("\r\n{method} {target} HTTP/1.1"),
-    Dialect("{method} {target} HTTP/1.0", (("Connection", "Keep-Alive"),), connection=KEEPS_OLD),
-    Dialect(headers=(("Connection", "keep-alive"),)),
-    Dialect(headers=(("Accept-Language", "*"), ("Sec-Fetch-Mode", "cors"))),
-    Dialect(headers=(("X-Consul-Namespace", "x"),)),
-    Dialect(headers=(("X-Consul-Namespace", ""), ("Expect", "100-continue"))),
-    Dialect(headers=(("Content-Length", "2"),), body=b"{}"),
-    Dialect(headers=(("Content-Length", "2"), ("Expect", "100-Continue")), body=b"{}", before=CONTINUE),
-    Dialect(headers=(("Transfer-Encoding", "Chunked"),), body=CHUNKS),
-    Dialect(headers=(("Transfer-Encoding", "chunked"), ("Expect", "100-continue")), body=CHUNKS, before=CONTINUE),
-    Dialect("{method} {target} HTTP/1.0", (("Connection", "keep-alive"), ("Content-Length", "2"), ("Expect", "100-continue")), b"{}",
-            connection=KEEPS_OLD),
-]  # fmt: skip
-
-
-async def expected(door: Door, dialect: Dialect, method: str, target: str, headers: Sequence[tuple[str, str]]) -> bytes:
-    """What the steps answer to a request in that dialect."""
-    body = b"{}" if dialect.body else b""
-    answer = await by_steps(door, target, method, (*headers, *dialect.headers), body, dialect.connection)
-    if method == "HEAD":
-        answer = answer[: answer.index(b"\r\n\r\n") + 4]
-    return dialect.before + answer
+from .dialects import DIALECTS, by_steps, expected, fill, random_target, read_responses
 
 
 def request_bytes(target: str) -> bytes:
     return f"GET {target} HTTP/1.1\r\nHost: test\r\n\r\n".encode()
-
-
-async def read_responses(reader: asyncio.StreamReader, count: int) -> list[bytes]:
-    """Whole responses, dates masked."""
-    responses = []
-    for _ in range(count):
-        before = b""
-        while (head := await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 60)) == CONTINUE:
-            before += head
-        length = re.search(rb"Content-Length: (\d+)", head)
-        assert length is not None, head
-        responses.append(before + DATE.sub(b"", head) + await reader.readexactly(int(length[1])))
-    return responses
-
-
-async def by_steps(
-    door: Door,
-    target: str,
-    method: str = "GET",
-    headers: Sequence[tuple[str, str]] = (("host", "test"),),
-    body: bytes = b"",
-    connection: bytes = KEEPS,
-) -> bytes:
-    """What the steps answer without a connection and without any shortcut, encoded."""
-    head = door.router.head(method, target.encode(), {name.lower(): value for name, value in reversed(headers)})
-    door.router.prepared.clear()
-    try:
-        answer = (
-            door.rules.refusal(method, head.path, "127.0.0.1", head.headers, is_tls=False)
-            or await door.router.answer_without_route(head)
-            or await door.guard.act_for(head.route, head.request(body, "127.0.0.1"), partial(door.router.answer, head))
-        )
-    except RostraError as error:
-        answer = error_answer(error)
-    if "accept-encoding" in head.headers:
-        answer = await compressed(answer)
-    return DATE.sub(b"", encode(Answer(answer.status, (*answer.headers, *door.rules.headers), answer.body), b"now", connection))
 
 
 @pytest.mark.parametrize("seed", range(8))

@@ -21,7 +21,7 @@ from rostra.gateway.settings import GatewaySettings, Limits
 from tests.support.waiting import until
 
 from ..conftest import World
-from .test_ways import DATE, DIALECTS, expected, fill, random_target
+from .dialects import DATE, DIALECTS, expected, fill, random_target
 
 CLIENTS = 14
 LENGTH = re.compile(rb"Content-Length: (\d+)\r\n")

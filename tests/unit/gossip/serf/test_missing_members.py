@@ -19,8 +19,8 @@ from rostra.gossip.wire.serf_messages import LeaveIntent
 from rostra.gossip.wire.tags import encode_tags
 from rostra.gossip.wire.versions import OURS
 
-from ..test_pool import Pools, has, pools, status
-from ..test_role import Nodes, nodes, until
+from ..running_pools import Pools, has, pools, status
+from ..running_roles import Nodes, nodes, until
 
 __all__ = ["nodes", "pools"]
 

@@ -8,6 +8,9 @@ import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any
 
+from rostra.local.checks.h2ping import ACK, PING, PREFACE, SETTINGS, frame
+
+OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
@@ -56,3 +59,11 @@ def closed_port() -> Iterator[int]:
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))
         yield int(held.getsockname()[1])
+
+
+async def ponging(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    assert await reader.readexactly(len(PREFACE)) == PREFACE
+    assert await reader.readexactly(9) == frame(SETTINGS)
+    ping = await reader.readexactly(17)
+    writer.write(frame(SETTINGS) + frame(PING, flags=ACK, payload=b"not this") + frame(PING, flags=ACK, payload=ping[9:]))
+    await reader.read()

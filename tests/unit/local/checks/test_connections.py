@@ -25,7 +25,7 @@ from rostra.local.checks.tcp import TcpCheck
 from rostra.local.checks.udp import PROBE, UdpCheck
 from tests.support.ports import free_port
 
-from .servers import closed_port, serving
+from .servers import closed_port, ponging, serving
 
 PASSING, CRITICAL = HealthStatus.PASSING, HealthStatus.CRITICAL
 
@@ -252,14 +252,6 @@ def speaking(*frames: bytes) -> Any:
         await reader.read()
 
     return handle
-
-
-async def ponging(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    assert await reader.readexactly(len(PREFACE)) == PREFACE
-    assert await reader.readexactly(9) == frame(SETTINGS)
-    ping = await reader.readexactly(17)
-    writer.write(frame(SETTINGS) + frame(PING, flags=ACK, payload=b"not this") + frame(PING, flags=ACK, payload=ping[9:]))
-    await reader.read()
 
 
 async def test_h2ping_passes_when_the_ping_comes_back(server_tls: ssl.SSLContext) -> None:

@@ -14,10 +14,9 @@ from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.http import HttpCheck
 from rostra.local.checks.outcome import Outcome
 
-from .servers import answering, closed_port, serving
+from .servers import OK, answering, closed_port, serving
 
 PASSING, WARNING, CRITICAL = HealthStatus.PASSING, HealthStatus.WARNING, HealthStatus.CRITICAL
-OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 
 async def check(url: str, *, limit: int = 4096, timeout_s: float = 30.0, **definition: Any) -> Outcome:

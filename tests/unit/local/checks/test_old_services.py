@@ -16,9 +16,7 @@ from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.kinds import runner_for
 
 from .conftest import make_certificate
-from .servers import serving
-from .test_connections import ponging
-from .test_http import OK
+from .servers import OK, ponging, serving
 
 PASSING, CRITICAL = HealthStatus.PASSING, HealthStatus.CRITICAL
 pytestmark = pytest.mark.parametrize("kind", ["http", "tcp", "h2ping"])

@@ -5,8 +5,8 @@ from __future__ import annotations
 from rostra.common.model.catalog import ServiceSummary
 from rostra.local.sources.container_clashes import clashes
 
+from .mapping import mapped
 from .recorded_engine import recorded
-from .test_container_instances import mapped
 
 RULE = "traefik.http.routers.front.rule"
 

@@ -2,29 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import msgspec
 import pytest
 
 from rostra.common.model.catalog import CheckDefinition, HealthStatus, Service
-from rostra.local.sources.container_answers import Container, Surroundings
-from rostra.local.sources.container_instances import group_of
-from rostra.local.sources.container_places import Rules
+from rostra.local.sources.container_answers import Surroundings
 from rostra.local.sources.feed import Group
 
+from .mapping import HERE, decoded, mapped
 from .recorded_engine import recorded
 
-HERE = "10.0.0.1"
 PORT = "traefik.http.services.{}.loadbalancer.server.port".format
-
-
-def decoded(answer: dict[str, Any]) -> Container:
-    return msgspec.json.decode(msgspec.json.encode(answer), type=Container)
-
-
-def mapped(answer: dict[str, Any], *signals: str, around: Surroundings | None = None, **rules: Any) -> Group:
-    return group_of(decoded(answer), Rules("n1", HERE, **rules), signals, around or Surroundings())
 
 
 def routes(group: Group) -> dict[str, list[str]]:

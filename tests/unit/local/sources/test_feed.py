@@ -24,7 +24,7 @@ from rostra.local.ttl_states import TtlStates
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 from tests.support.work import counted_lines
-from tests.unit.local.test_push import Cluster
+from tests.unit.local.push_bench import Cluster
 
 PASSING, WARNING, CRITICAL = HealthStatus.PASSING, HealthStatus.WARNING, HealthStatus.CRITICAL
 

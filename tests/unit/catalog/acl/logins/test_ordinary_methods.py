@@ -10,9 +10,9 @@ from rostra.common.model.access import AuthMethod, OidcCallback
 from rostra.common.model.access_rules import check_access_record, level_of_record
 from rostra.errors import BadRequest
 
+from .company import BACK, Company
 from .credentials import STRANGER
 from .provider import key_set, provider
-from .test_oidc import BACK, Company
 
 REQUIRED = {
     "oidc": {"OIDCDiscoveryURL": "https://a.example", "OIDCClientID": "a", "OIDCClientSecret": "b", "AllowedRedirectURIs": [BACK]},

@@ -4,33 +4,18 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import AsyncIterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from rostra.gateway.api.acl.logins import MAX_FAILURES
-from tests.unit.catalog.acl.logins.credentials import CURVE, STRANGER, pem, signed
+from tests.unit.catalog.acl.logins.credentials import STRANGER, signed
 
 from ...conftest import World
-from ...guarded import guarded_gateway
+from .logins import CONFIG, METHOD, ask
+from .logins import guarded as guarded
 
-CONFIG = {"JWTValidationPubKeys": [pem(CURVE)], "ClaimMappings": {"user": "user"}}
-METHOD = {"Name": "sso", "Type": "jwt", "MaxTokenTTL": "5m", "Config": CONFIG}
 KEYS = 'key_prefix "app/" { policy = "read" }\n\nkey "app/x" { policy = "write" }'
-
-
-@pytest.fixture
-async def guarded(tmp_path: Path) -> AsyncIterator[World]:
-    async with guarded_gateway(tmp_path, is_open=True) as world:
-        yield world
-
-
-async def ask(world: World, method: str, path: str, body: Any = None, token: str = "") -> Any:
-    """The JSON of a successful answer, else its status and text."""
-    answer = await world.ask(method, f"/v1/{path}", "" if body is None else json.dumps(body), {"X-Consul-Token": token})
-    return answer.json if answer.status == 200 else (answer.status, answer.text)
 
 
 async def log_in(world: World, **claims: Any) -> Any:

@@ -9,10 +9,10 @@ import pytest
 from prometheus_client import REGISTRY
 
 from rostra.gateway.api.acl.logins import MAX_FAILURES
-from tests.unit.catalog.acl.logins.test_oidc import BACK, SECRET, Company, company
+from tests.unit.catalog.acl.logins.company import BACK, SECRET, Company, company
 
 from ...conftest import World
-from .test_acl_logins import METHOD, ask, guarded
+from .logins import METHOD, ask, guarded
 
 __all__ = ["company", "guarded"]
 BEGIN = {"AuthMethod": "Company", "RedirectURI": BACK, "ClientNonce": "mine"}

@@ -8,7 +8,7 @@ from rostra.common.model.events import Event
 from rostra.gateway.api.agent.events import index_of
 
 from ...conftest import World
-from ...reads.test_blocking import block
+from ...reads.blocking import block
 
 TOO_LARGE = 'error broadcasting event to segment "": user event exceeds configured limit of 512 bytes before encoding'
 

@@ -9,7 +9,7 @@ import pytest
 from rostra.common.model.catalog import Node, Registration, Service
 
 from ...conftest import World
-from ...reads.test_blocking import block, still_blocked
+from ...reads.blocking import block, still_blocked
 
 
 def fill(world: World) -> None:

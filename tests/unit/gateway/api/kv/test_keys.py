@@ -15,7 +15,8 @@ from rostra.errors import Busy
 from rostra.gateway.settings import GatewaySettings, Limits
 from tests.support.waiting import until
 
-from ...conftest import Connection, Response, World
+from ...conftest import World
+from .blocking import answered, parked
 
 NAMES = [
     b"a",
@@ -372,17 +373,6 @@ async def test_without_a_leader_only_stale_reads_are_answered(world: World) -> N
 
 
 # Blocking queries
-
-
-async def parked(world: World, target: str, count: int = 1) -> Connection:
-    connection = await world.connect()
-    connection.send("GET", target)
-    await until(lambda: world.blocked == count)
-    return connection
-
-
-async def answered(connection: Connection) -> Response:
-    return await asyncio.wait_for(connection.receive(), 60)
 
 
 async def test_a_parked_query_is_told_that_there_is_no_room_for_its_view(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

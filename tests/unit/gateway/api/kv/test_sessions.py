@@ -12,7 +12,7 @@ from rostra.gateway.api.kv.session_requests import new_session
 from rostra.gateway.http.answer import HttpError
 
 from ...conftest import World
-from .test_keys import answered, parked
+from .blocking import answered, parked
 
 ID = "11111111-1111-1111-1111-111111111111"
 

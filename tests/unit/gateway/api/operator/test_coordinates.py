@@ -13,7 +13,7 @@ from rostra.gateway.api.operator.node_coordinates import Changes
 from tests.support.virtual_time import skip
 
 from ...conftest import World
-from ...reads.test_blocking import block
+from ...reads.blocking import block
 
 
 def at(place: float) -> Coordinate:

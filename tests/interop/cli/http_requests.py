@@ -1,0 +1,16 @@
+"""Plain HTTP requests to either agent."""
+
+from __future__ import annotations
+
+import urllib.error
+import urllib.request
+
+
+def request(address: str, method: str, path: str, body: bytes | None = None) -> bytes:
+    try:
+        with urllib.request.urlopen(urllib.request.Request(f"http://{address}{path}", body, method=method), timeout=10) as response:
+            return bytes(response.read())
+    except urllib.error.HTTPError as error:
+        if error.code == 404:
+            return b"[]"
+        raise

@@ -1,0 +1,8 @@
+"""The directory of the installed client libraries."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+LIBRARIES = Path(os.environ.get("ROSTRA_CLIENT_LIBRARIES") or Path.home() / ".cache" / "rostra-clients")

@@ -1,0 +1,17 @@
+"""Creates the secrets of a cluster on etcd."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from .machines import Site
+
+
+def init(site: Site, name: str) -> Path:
+    """Runs ``rostra init`` for the first two machines of the site. Returns the folder."""
+    servers = ",".join(f"127.0.33.{number}:{site.admission_port}" for number in (1, 2))
+    made = site.program.run(site.folder, "init", "-servers", servers, str(site.folder / name))
+    assert made.returncode == 0, made.stderr
+    site.token = site.token or re.findall("TOKEN=(.*)", (site.folder / name / "admin.env").read_text())[0]
+    return site.folder / name

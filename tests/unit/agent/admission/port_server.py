@@ -1,0 +1,60 @@
+"""An admission port that records its requests."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from rostra.agent.admission import port
+from rostra.agent.admission.exchange import Answer, Renew, Request, ask
+from rostra.agent.admission.keys import NodeKeys, new_authority
+from rostra.agent.admission.office import Office
+from rostra.agent.config import load
+from rostra.agent.tls.authority import KeyPair
+from rostra.agent.tls.certificates import Certificates
+from rostra.agent.tls.connector import CertificateNames
+from rostra.agent.tls.contexts import server_context
+from rostra.common.client_tls import client_context
+from tests.support.ports import free_port
+
+NAMES = CertificateNames.of("dc1", "consul")
+
+
+class Server:
+    """``requests`` has all that the port has got. It shows ``shown`` as its authority, if that is set."""
+
+    admissions = reports = None
+    is_new = False
+
+    def __init__(self, folder: Path) -> None:
+        self.settings = settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={folder}"], {}).settings
+        self.keys, self.authority = NodeKeys(settings), new_authority()
+        self.keys.keep_authority(self.authority)
+        self.keys.certify_server(NAMES)
+        self.certificates = Certificates("tls.internal_rpc", settings.tls.internal_rpc)
+        self.number = free_port()
+        self.address = f"127.0.0.1:{self.number}"
+        self.port = port.AdmissionPort(
+            "127.0.0.1", self.number, server_context(self.certificates, protocols=(), ask_clients=False), self._answer
+        )
+        self.requests: list[Request] = []
+        self.shown = ""
+        self.trust = client_context(authorities=self.authority.certificate.decode())
+        self._office = Office(self, self.keys, NAMES)
+
+    async def check_renewal(self, node: str, secret: str) -> None:
+        pass
+
+    async def _answer(self, request: Request, host: str) -> Answer:
+        self.requests.append(request)
+        return Answer(authority=self.shown) if self.shown else await self._office.answer(request, host)
+
+    async def renew(self, **fields: Any) -> Answer:
+        return await ask(self.address, self.trust, NAMES.server, replace(Renew("n", self.keys.public_key().decode(), ""), **fields))
+
+    def pose_with(self, pair: KeyPair) -> None:
+        self.keys.folder.certificate.write_bytes(pair.certificate)
+        self.keys.folder.key.write_bytes(pair.key)
+        self.certificates.material = self.certificates.read()

@@ -1,0 +1,21 @@
+"""The data directory of an admitted node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from rostra.common.admission.folder import AdmissionFolder, Papers
+
+Load = Callable[..., Any]
+PAPERS = Papers(node="n", datacenter="east", domain="example.", is_server=True, is_first=True, fingerprint=b"f" * 32, token="own-secret")
+
+
+def admitted(data: Path, **changes: Any) -> str:
+    folder = AdmissionFolder(data)
+    folder.path.mkdir(exist_ok=True)
+    folder.write_papers(replace(PAPERS, **changes))
+    return f"-data-dir={data}"

@@ -1,0 +1,24 @@
+"""Serves handlers on a unix socket."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from grpc import aio
+
+from rostra.common.rpc.channels import connect
+from rostra.common.rpc.doors import Door
+from rostra.common.rpc.handlers import Handlers
+
+
+@contextlib.asynccontextmanager
+async def channel_to(handlers: Handlers, folder: Path) -> AsyncIterator[aio.Channel]:
+    door = Door("door", [f"unix:{folder}/d.sock"], handlers, {})
+    await door.start()
+    try:
+        async with connect(f"unix:{folder}/d.sock") as channel:
+            yield channel
+    finally:
+        await door.stop()
