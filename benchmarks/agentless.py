@@ -32,8 +32,8 @@ from timed_agent import Clock
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from tests.process.admission.machines import Machine, Site, site_in
-from tests.process.harness.deployment import FAST
+from tests.process.harness.defaults import STABLE_LEADER
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.process.harness.program import Program, this_rostra
 from tests.process.harness.running import Running
 from tests.support.waiting import eventually
@@ -53,7 +53,7 @@ class Cluster:
 
     def __init__(self, site: Site) -> None:
         self._site = site
-        site.flags = [flag for flag in site.flags if flag not in FAST]
+        site.flags = [flag for flag in site.flags if flag != STABLE_LEADER]
         self.servers: list[Machine] = []
         for name in ("server-1", "server-2", "server-3"):
             site.program = Program([sys.executable, str(Path(__file__).with_name("timed_agent.py")), str(site.folder / name)])

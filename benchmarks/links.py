@@ -26,7 +26,8 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from rostra.catalog.serving.datacenter_route import UNUSED_S
 from rostra.views.limits import DEFAULT_LIMITS
-from tests.process.admission.machines import SOON_S, Machine
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine
 from tests.process.links.clusters import WEB_ADDRESS, Pair, pair_in
 from tests.support.waiting import eventually
 

@@ -29,7 +29,7 @@ from rows import Row
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from tests.process.admission.machines import Machine, Site, site_in
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.process.harness.program import this_rostra
 from tests.process.harness.running import Running
 

@@ -7,10 +7,11 @@ import shlex
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, Site
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
-from ..process.admission.machines import SOON_S, Machine, Site
 from ..process.admission.secrets import token_in
 from ..process.pages.page import steps
 

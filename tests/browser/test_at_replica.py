@@ -2,16 +2,17 @@
 
 from playwright.sync_api import expect
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 from tests.support.waiting import eventually
 
-from ..process.admission.machines import SOON_S, site_in
 from .conftest import HOST, visiting
 
 
 def test_a_replica_offers_only_what_it_can_do(tabs, tmp_path):
     with site_in(tmp_path, '-hcl=gossip_lan { probe_interval = "300ms", probe_timeout = "100ms" }') as site:
         server = site.machine("server").start("-server", "-bootstrap").serves()
-        replica = site.machine("edge", HOST).start(f"-servers={server.host}:{site.ports.server}", "-ui", roles=["gateway"])
+        replica = site.machine("edge", host=HOST).start(f"-servers={server.host}:{site.ports.server}", "-ui", roles=["gateway"])
         site.machine("lost").start(f"-retry-join={server.host}:{site.ports.serf_lan}").serves().kill()
         eventually(lambda: '"lost"' in replica.api.get("/v1/health/state/critical").text, SOON_S, "the client has failed")
         with visiting(tabs, replica.api.address) as visitor:

@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import BrowserContext, expect
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.consul import running_consul
 from tests.support.oidc_provider import running_provider
 from tests.support.waiting import eventually
@@ -15,7 +17,6 @@ from tests.support.waiting import eventually
 from ..interop.access.agents import ACL, ROOT
 from ..interop.backup.snapshots import ask, consul_snapshot
 from ..interop.grpc_programs.programs import go_program, pointed, running
-from ..process.admission.machines import SOON_S, Machine, Site, site_in
 from ..process.admission.secrets import init, token_in
 from ..process.deploy.previous import NoHistory, prepared_version, third_version
 from .conftest import HOST, visiting

@@ -2,9 +2,9 @@
 
 from playwright.sync_api import expect
 
+from tests.process.harness.defaults import SOON_S
 from tests.support.waiting import eventually
 
-from ..process.admission.machines import SOON_S
 from ..process.links.clusters import pair_in
 from .conftest import HOST, visiting
 
@@ -22,7 +22,7 @@ PAGES = {
 def test_the_console_offers_a_link_as_a_datacenter_and_shows_its_state(tabs, tmp_path):
     with pair_in(tmp_path) as pair:
         reader, server = pair.reader, pair.reader.first
-        client = reader.site.machine("c1", HOST).start(f"-invite-file={reader.secrets}/invite", "-ui").serves()
+        client = reader.site.machine("c1", host=HOST).start(f"-invite-file={reader.secrets}/invite", "-ui").serves()
         pair.link()
         reader.put("/v1/links/inbound/north", {"Policies": [reader.policy("nodes", 'node_prefix "" { policy = "read" }')]})
 

@@ -6,9 +6,10 @@ from pathlib import Path
 
 from playwright.sync_api import BrowserContext, expect
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 from tests.support.waiting import eventually
 
-from ..process.admission.machines import SOON_S, site_in
 from ..process.admission.replicas import exits_as_removed, serves, start_replica
 from .conftest import visiting
 

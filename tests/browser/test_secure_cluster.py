@@ -8,10 +8,11 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Locator, expect
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 from tests.support.waiting import eventually
 
 from ..interop.oidc.glewlwyd import running_glewlwyd
-from ..process.admission.machines import SOON_S, site_in
 from ..process.admission.secrets import found_on, secrets_in
 from .conftest import HOST, visiting
 from .guide import Cluster, arguments, follow_guide

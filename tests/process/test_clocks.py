@@ -15,12 +15,11 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from .admission.machines import site_in
-from .consensus.servers import Servers, started
 from .deploy.previous import NoHistory, program_of, third_version
 from .etcd.cluster import on_etcd
 from .harness import etcd
 from .harness.http import Api
+from .harness.machines import Site, servers_in, site_in, started
 from .harness.program import Program
 
 DAY_S: Final = 86_400
@@ -84,22 +83,22 @@ def lead_of_newest_change_s(api: Api) -> float:
 
 
 @pytest.fixture(params=["raft", pytest.param("etcd", marks=pytest.mark.interop("etcd"))])
-def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Servers, dict[str, Clock]]]:
+def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Site, dict[str, Clock]]]:
     with ExitStack() as stack:
         if request.param == "etcd":
             servers = on_etcd(tmp_path, stack.enter_context(etcd.started(etcd.Etcd(tmp_path))))
         else:
-            servers = Servers(tmp_path, network="127.0.47")
-        clocks = {server.name: Clock(tmp_path / f"{server.name}.clock") for server in servers.all}
-        for server in servers.all:
+            servers = servers_in(tmp_path, network="127.0.47")
+        clocks = {server.name: Clock(tmp_path / f"{server.name}.clock") for server in servers.machines}
+        for server in servers.machines:
             server.program = clocks[server.name].program()
         yield stack.enter_context(started(servers)), clocks
 
 
-def test_steps_and_a_new_leader_neither_stop_nor_shorten_a_lock_delay(cluster: tuple[Servers, dict[str, Clock]]) -> None:
+def test_steps_and_a_new_leader_neither_stop_nor_shorten_a_lock_delay(cluster: tuple[Site, dict[str, Clock]]) -> None:
     servers, clocks = cluster
     leader = servers.wait_for_leader()
-    others = [server for server in servers.all if server is not leader]
+    others = [server for server in servers.machines if server is not leader]
     delay(leader.api, "long", "60s")
     clocks[leader.name].set(DAY_S)
     assert_delays_pass(leader.api, "ahead")
@@ -107,20 +106,19 @@ def test_steps_and_a_new_leader_neither_stop_nor_shorten_a_lock_delay(cluster: t
 
     def is_reported() -> bool:
         leader.api.put("/v1/kv/written")  # with etcd, only batches tell the clock
-        shown = {server.name: troubles(server.api) for server in servers.all}
+        shown = {server.name: troubles(server.api) for server in servers.machines}
         assert {name for name, kinds in shown.items() if "clock_off" in kinds} == {each.name for each in blamed}, shown
         return all("log_ahead" in shown[each.name] for each in others)
 
     eventually(is_reported, SOON_S)
     clocks[leader.name].set(0)
-    eventually(lambda: not any(troubles(server.api) for server in servers.all), SOON_S, "the troubles end without a write")
+    eventually(lambda: not any(troubles(server.api) for server in servers.machines), SOON_S, "the troubles end without a write")
     assert abs(lead_of_newest_change_s(others[0].api)) < 60
     assert_delays_pass(leader.api, "back")
 
     for server in others:
         clocks[server.name].set(DAY_S)
     leader.kill()
-    leader.process = None
     assert_delays_pass(servers.wait_for_leader().api, "elected")
 
 

@@ -10,8 +10,8 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from .admission.machines import site_in
 from .harness.deployment import durable_agent, six_processes
+from .harness.machines import site_in
 from .harness.program import this_rostra
 
 OLD, NEW = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))

@@ -23,7 +23,8 @@ from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from .admission.machines import SOON_S, Machine, Site, site_in
+from .harness.defaults import SOON_S
+from .harness.machines import Machine, Site, site_in
 from .harness.program import Program
 
 pytestmark = pytest.mark.process

@@ -28,9 +28,10 @@ from rostra.local.checks.docker_engine import DockerEngine
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
-from .admission.machines import SOON_S, site_in
 from .deploy.previous import NoHistory, fifth_version, prepared_version
+from .harness.defaults import SOON_S
 from .harness.etcd import Etcd, started
+from .harness.machines import site_in
 from .harness.program import prepared_rostra
 from .harness.replicas import Replica
 from .harness.running import Running

@@ -16,6 +16,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from .harness.defaults import STABLE_LEADER
 from .harness.lan import Host, Lan, reason_against
 from .harness.running import Running
 
@@ -67,7 +68,7 @@ def machines(tmp_path: Path) -> Iterator[list[Machine]]:
 def test_nodes_have_and_listen_on_the_addresses_of_both_versions(machines: list[Machine]) -> None:
     one, two = machines
     both = f'-hcl=advertise_addr_ipv4 = "{one.host.address}" advertise_addr_ipv6 = "{one.ipv6}" dns_config {{ workers = 2 }}'
-    server = one.start("-server", "-init", "-client=0.0.0.0", both, "-hcl=performance { raft_multiplier = 1 }")
+    server = one.start("-server", "-init", "-client=0.0.0.0", both, STABLE_LEADER)
     server.wait_for_line("began a cluster", LIMIT_S)
     (secret,) = re.findall(r"CONSUL_HTTP_TOKEN=(\S+)", next(one.folder.rglob("admin.env")).read_text())
     api, token = f"http://[{one.ipv6}]:8500/v1", f"-HX-Consul-Token: {secret}"

@@ -25,7 +25,8 @@ from tests.support.proxies import with_proxies
 from tests.support.waiting import eventually
 from tests.support.wake_ups import unread_wake_ups
 
-from .admission.machines import SOON_S, site_in
+from .harness.defaults import SOON_S
+from .harness.machines import site_in
 from .harness.program import Program
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]

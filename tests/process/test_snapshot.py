@@ -18,9 +18,10 @@ from rostra.v1 import common_pb2, snapshot_pb2, snapshot_pb2_grpc
 from tests.support.waiting import eventually
 
 from .conftest import Start
-from .consensus.servers import Servers
-from .harness.deployment import FAST, Deployment
+from .harness.defaults import STABLE_LEADER
+from .harness.deployment import Deployment
 from .harness.http import PLAIN, Api, index_of
+from .harness.machines import Site, servers_in
 from .harness.program import prepared_rostra
 from .harness.running import Running
 
@@ -178,8 +179,8 @@ def test_grpc_saves_and_restores_on_the_public_door(node: Deployment) -> None:
 
 
 @pytest.fixture
-def servers(tmp_path: Path) -> Iterator[Servers]:
-    servers = Servers(tmp_path, 3, first_host=141)
+def servers(tmp_path: Path) -> Iterator[Site]:
+    servers = servers_in(tmp_path, 3, first_host=141)
     try:
         servers.start()
         yield servers
@@ -188,12 +189,12 @@ def servers(tmp_path: Path) -> Iterator[Servers]:
 
 
 @pytest.fixture
-def client(tmp_path: Path, servers: Servers) -> Iterator[Api]:
+def client(tmp_path: Path, servers: Site) -> Iterator[Api]:
     """A client agent of the three servers."""
-    host, ports = "127.0.0.144", servers.all[0].ports
-    joined = [f"-retry-join={server.host}:{ports.serf_lan}" for server in servers.all]
+    host, ports = "127.0.0.144", servers.machines[0].ports
+    joined = [f"-retry-join={server.host}:{ports.serf_lan}" for server in servers.machines]
     command = ["agent", "-node=edge", f"-bind={host}", f"-client={host}", f"-data-dir={tmp_path}/edge/data", *joined, "-retry-interval=1s"]
-    process = Running(prepared_rostra(), tmp_path / "edge", [*command, *ports.flags("http", "dns", "grpc", "serf_lan"), *FAST])
+    process = Running(prepared_rostra(), tmp_path / "edge", [*command, *ports.flags("http", "dns", "grpc", "serf_lan"), STABLE_LEADER])
     api = Api(f"{host}:{ports.http}")
     try:
         eventually(lambda: "edge" in {node["Node"] for node in api.get("/v1/catalog/nodes").json()}, 30.0, "the client is in the catalog")
@@ -203,7 +204,7 @@ def client(tmp_path: Path, servers: Servers) -> Iterator[Api]:
         api.close()
 
 
-def test_a_new_cluster_of_three_takes_over_what_another_one_had(start_durable: Start, servers: Servers, client: Api) -> None:
+def test_a_new_cluster_of_three_takes_over_what_another_one_had(start_durable: Start, servers: Site, client: Api) -> None:
     """The archive is of a cluster with another ID and higher indexes, and has a dead node of one of the new names."""
     old = start_durable(node="s1")
     for number in range(COUNT):
@@ -221,7 +222,7 @@ def test_a_new_cluster_of_three_takes_over_what_another_one_had(start_durable: S
         for watcher in (far, near):
             eventually(partial(watcher.shows, COUNT), 20.0, "a watcher sees the restore")
 
-    for server in servers.all:
+    for server in servers.machines:
         found = eventually(partial(_healthy, server.api, {"s1", "s2", "s3", "edge"}), 20.0, "gossip's nodes are back")
         assert found["s1"] == servers["s1"].api.get("/v1/agent/self").json()["Config"]["NodeID"], "the new s1 has the dead one's place"
     eventually(lambda: "edge-app" in services(client), 20.0, "the client has registered its service again")
@@ -255,6 +256,6 @@ def _names(api: Api) -> set[str]:
     return {node["Node"] for node in api.get("/v1/catalog/nodes?stale").json()}
 
 
-def _states(servers: Servers) -> set[bytes]:
+def _states(servers: Site) -> set[bytes]:
     """What the servers have, each by itself; equal catalogs have equal bytes."""
     return {snapshot(server.api, "?stale") for server in servers.up}

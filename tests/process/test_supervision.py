@@ -15,7 +15,8 @@ import pytest
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from .harness.deployment import FAST, HOST
+from .harness.defaults import STABLE_LEADER
+from .harness.deployment import HOST
 from .harness.http import Api
 from .harness.names import Resolver
 from .harness.program import this_rostra
@@ -78,7 +79,7 @@ def test_an_agent_says_when_it_serves_reloads_and_stops(manager: Manager, tmp_pa
     file = tmp_path / "agent.hcl"
     file.write_text('log_level = "INFO"\n')
     ports = Ports.free()
-    command = ["agent", "-server", "-bootstrap", f"-data-dir={tmp_path}/data", f"-bind={HOST}", f"-config-file={file}", *FAST]
+    command = ["agent", "-server", "-bootstrap", f"-data-dir={tmp_path}/data", f"-bind={HOST}", f"-config-file={file}", STABLE_LEADER]
     agent = start(manager, tmp_path, *command, *ports.flags())
     try:
         manager.hears("READY")
@@ -103,7 +104,7 @@ def test_an_agent_says_when_it_serves_reloads_and_stops(manager: Manager, tmp_pa
 
 def test_a_server_alone_is_ready_and_its_status_follows_the_quorum(manager: Manager, tmp_path: Path) -> None:
     ports = Ports.free()
-    flags = ["agent", "-server", "-bootstrap-expect=2", f"-bind={HOST}", *FAST]
+    flags = ["agent", "-server", "-bootstrap-expect=2", f"-bind={HOST}", STABLE_LEADER]
     with ExitStack() as stack:
         stack.callback(start(manager, tmp_path, *flags, "-node=a", f"-data-dir={tmp_path}/a", *ports.flags()).kill)
         assert "consensus" in manager.status_at_ready()
@@ -145,7 +146,7 @@ def test_a_process_that_waits_without_ports_is_ready(manager: Manager, tmp_path:
 def test_a_spare_process_is_ready_only_when_it_serves(manager: Manager, tmp_path: Path) -> None:
     """The first process is stopped as soon as the spare one is ready."""
     ports = Ports.free()
-    flags = ["-server", "-bootstrap", "-node=a", f"-data-dir={tmp_path}/data", f"-bind={HOST}", *FAST, *ports.flags()]
+    flags = ["-server", "-bootstrap", "-node=a", f"-data-dir={tmp_path}/data", f"-bind={HOST}", STABLE_LEADER, *ports.flags()]
     with ExitStack() as stack:
         stack.callback(Running(this_rostra(), tmp_path, ["agent", "-roles=gossip,consensus,catalog,local", *flags]).kill)
         first_manager = stack.enter_context(closing(Manager(tmp_path / "first")))

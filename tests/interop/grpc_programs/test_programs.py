@@ -12,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.admission.machines import SOON_S, site_in
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import dev_agent
+from tests.process.harness.machines import site_in
 from tests.process.harness.program import Program, this_rostra
 from tests.process.harness.running import Running
 from tests.support.waiting import eventually

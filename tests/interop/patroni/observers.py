@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine
 from tests.support.waiting import eventually
-
-from ...process.admission.machines import SOON_S, Machine
 
 Names = Mapping[str, Sequence[str]]
 

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness.machines import servers_in, started
 from tests.support.waiting import eventually
 
 from ...process.admission.granted import secure_cluster
-from ...process.consensus.servers import Servers, started
 from ...process.harness.deployment import TRUSTING
 from ...process.harness.http import Api, index_of
 from ...process.harness.program import Program
@@ -38,9 +38,9 @@ def test_postgresql_has_one_leader_and_fails_over(require: Callable[..., None], 
 
 def on_consul(folder: Path) -> float:
     """One server without access control."""
-    servers = Servers(folder, 1, network=NETWORK, first_host=1, program=Program(["consul"]))
-    with started(servers), members(servers.all[0].http, [f"{NETWORK}.11", f"{NETWORK}.12"]) as both:
-        return run_scenario(servers.all[0].api, *both)
+    servers = servers_in(folder, 1, network=NETWORK, first_host=1, program=Program(["consul"]))
+    with started(servers), members(servers.machines[0].http, [f"{NETWORK}.11", f"{NETWORK}.12"]) as both:
+        return run_scenario(servers.machines[0].api, *both)
 
 
 def on_rostra(folder: Path) -> float:

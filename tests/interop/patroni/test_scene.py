@@ -16,10 +16,11 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine
 from tests.support.waiting import Stopwatch, eventually
 
 from ...process.admission.granted import SecureCluster
-from ...process.admission.machines import SOON_S, Machine
 from ...process.harness.deployment import TRUSTING
 from ...process.harness.program import this_rostra
 from ..stack.agent import cluster_of_init, grant_by_guide

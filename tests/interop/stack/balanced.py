@@ -7,10 +7,10 @@ from contextlib import contextmanager
 
 import httpx
 
+from tests.process.harness.machines import Site, site_in
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ...process.admission.machines import Site, site_in
 from ...process.harness.http import PLAIN
 from ...process.harness.program import Program
 from ...process.harness.running import Running

@@ -15,11 +15,11 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.process.harness.machines import Machine
 from tests.support.sizes import sized
 from tests.support.waiting import Stopwatch, eventually
 
 from ...process.admission.granted import SecureCluster
-from ...process.admission.machines import Machine
 from ...process.harness.deployment import TRUSTING
 from ...process.harness.program import Program, this_rostra
 from ...process.harness.running import Running

@@ -13,8 +13,8 @@ import httpx
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, CALM, Fleet, Node
 from ..harness.deployment import Deployment
+from ..harness.fleet import AGENTS, Fleet, Node
 from ..harness.http import PLAIN, Json
 
 ROOT: Final = "secret of the management token"
@@ -60,7 +60,7 @@ class Guarded(Fleet):
     ) -> None:
         file = folder / "acl.hcl"
         file.write_text(settings)
-        flags = [f"-config-file={file}", CALM]
+        flags = [f"-config-file={file}"]
         super().__init__(folder, form, block=block, servers=servers, datacenter=datacenter, flags=flags, token=ROOT, apart=apart)
         self.secrets = {ROOT, RECOVERY, AGENT, DNS, UNKNOWN}
         self._said_before = ""

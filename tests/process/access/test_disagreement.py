@@ -18,9 +18,9 @@ from rostra.v1 import agent_pb2, agent_pb2_grpc, consensus_pb2_grpc, gossip_pb2,
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, CALM, Fleet
 from ..deploy.previous import NoHistory, prepared_version, second_version
 from ..harness.deployment import Deployment, core_and_edge, six_processes
+from ..harness.fleet import AGENTS, Fleet
 from ..harness.http import PLAIN, index_of
 from .guarded import REFUSED, ROOT, UNCHECKED, UNKNOWN, ask, status, waits
 
@@ -109,7 +109,7 @@ class Mixed(Fleet):
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mixed]:
-    fleet = Mixed(tmp_path_factory.mktemp("mixed"), 162, ON, CALM)
+    fleet = Mixed(tmp_path_factory.mktemp("mixed"), 162, ON)
     with fleet.running():
         yield fleet
 

@@ -28,8 +28,8 @@ from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, Fleet, Node
 from ..harness.deployment import Deployment, six_processes
+from ..harness.fleet import AGENTS, Fleet, Node
 from ..tls.clients import is_let_in, shown_by
 from ..tls.pki import Pki
 from .grpc_calls import LIMIT_S, discovery, found, kept_open

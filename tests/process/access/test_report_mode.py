@@ -9,8 +9,8 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, Fleet
 from ..harness.deployment import Deployment
+from ..harness.fleet import AGENTS, Fleet
 from .guarded import REFUSED, ROOT, UNKNOWN, ask, status
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]

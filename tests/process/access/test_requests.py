@@ -17,9 +17,9 @@ import pytest
 from rostra.v1 import acl_pb2, acl_pb2_grpc, keys_pb2, keys_pb2_grpc
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, CALM, QUICK, Fleet
 from ..deploy.previous import NoHistory, prepared_version, second_version
 from ..harness.deployment import Deployment, dev_agent, durable_agent, six_processes
+from ..harness.fleet import AGENTS, QUICK, Fleet
 from ..harness.program import Program, prepared_rostra, this_rostra
 from .guarded import REFUSED, ask
 
@@ -116,7 +116,7 @@ def test_the_ids_in_audit_logs_of_both_versions_find_no_token(tmp_path: Path, re
 
 
 def test_a_cluster_of_both_versions(tmp_path: Path, released: Program) -> None:
-    fleet = Fleet(tmp_path, AGENTS, block=163, flags=[DENY, CALM])
+    fleet = Fleet(tmp_path, AGENTS, block=163, flags=[DENY])
     for server in fleet.servers:
         server.program = released
     with running(*fleet.servers):

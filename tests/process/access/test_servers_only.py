@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import signal
 import subprocess
 from functools import partial
 from pathlib import Path
@@ -15,12 +16,11 @@ from rostra.v1 import consensus_pb2, raft_pb2
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import CALM
-from ..consensus.servers import Server, Servers, started
 from ..deploy.previous import NoHistory, prepared_version, second_version
 from ..etcd.cluster import on_etcd
 from ..harness import etcd
 from ..harness.http import Api
+from ..harness.machines import Machine, Site, servers_in, started
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
 from ..tls.pki import Pki
@@ -37,7 +37,7 @@ FOR_AGENTS: Final = {"CheckMembers", "ListMembers", "WatchMembers", "ListCoordin
 OPEN_WARNING: Final = "access control does not stop a program that joins gossip as a server"
 
 
-def port_of(server: Server) -> str:
+def port_of(server: Machine) -> str:
     return f"{server.host}:{server.ports.server}"
 
 
@@ -49,7 +49,7 @@ def open_to(address: str, listener: Listener = Listener.SERVER_PORT, **caller: A
     return {path.rpartition("/")[2] for path, status in found.items() if status not in (REFUSED, "UNIMPLEMENTED")}
 
 
-def put(server: Server, path: str, body: Any) -> Any:
+def put(server: Machine, path: str, body: Any) -> Any:
     def ask() -> Any:
         answer = server.api.ask("PUT", path, body, headers={"X-Consul-Token": ROOT})
         assert answer.status_code == 200, answer.text
@@ -58,12 +58,12 @@ def put(server: Server, path: str, body: Any) -> Any:
     return eventually(ask, 30, f"{server.name} writes {path}")
 
 
-def token_with(server: Server, rules: str) -> str:
+def token_with(server: Machine, rules: str) -> str:
     policy = put(server, "/v1/acl/policy", {"Name": "".join(filter(str.isalpha, rules)), "Rules": rules})
     return str(put(server, "/v1/acl/token", {"Policies": [{"ID": policy["ID"]}]})["SecretID"])
 
 
-def assert_closed_and_working(servers: Servers, **caller: Any) -> None:
+def assert_closed_and_working(servers: Site, **caller: Any) -> None:
     for server in servers.up:
         put(server, "/v1/kv/a", server.name)
         assert open_to(port_of(server), **caller) == set()
@@ -92,15 +92,15 @@ def old() -> Program:
 
 
 def test_without_tls_tickets_keep_strangers_out_and_the_catalog_judges_and_audits_tokens(tmp_path: Path) -> None:
-    servers = Servers(tmp_path, 3, [ACL, CALM], first_host=1, network=NETWORK)
-    for server in servers.all:
-        server.command.append(f'-hcl=audit {{ enabled = true sink "s" {{ path = "{server.folder}/audit/log.json" }} }}')
-        (server.folder / "audit").mkdir(parents=True)
+    servers = servers_in(tmp_path, 3, [ACL], first_host=1, network=NETWORK)
+    for server in servers.machines:
+        server.flags.append(f'-hcl=audit {{ enabled = true sink "s" {{ path = "{tmp_path}/{server.name}/audit/log.json" }} }}')
+        (tmp_path / server.name / "audit").mkdir(parents=True)
     with started(servers):
         assert_closed_and_working(servers)
         leader = servers.wait_for_leader()
-        follower = next(server for server in servers.all if server is not leader)
-        assert follower.running().output.count(OPEN_WARNING) == 1
+        follower = next(server for server in servers.machines if server is not leader)
+        assert follower.process.output.count(OPEN_WARNING) == 1
         reader, operator = token_with(leader, 'operator = "read"'), token_with(leader, 'operator = "write"')
         assert open_to(port_of(follower), token=reader) == {"GetConfiguration", "ListRoles"}
         member = raft_pb2.RaftMember(id=raft_pb2.PeerId(node_id="n", store_id="s"), address=f"{NETWORK}.9:8300")
@@ -116,20 +116,23 @@ def test_without_tls_tickets_keep_strangers_out_and_the_catalog_judges_and_audit
 
         def transfers() -> list[str]:
             return [
-                line for file in (follower.folder / "audit").iterdir() for line in file.read_text().splitlines() if "leadership" in line
+                line
+                for file in (tmp_path / follower.name / "audit").iterdir()
+                for line in file.read_text().splitlines()
+                if "leadership" in line
             ]
 
         eventually(lambda: len(transfers()) == 3, 10, "two refused transfers and one that was done are in the audit log")
         follower.kill()
         follower.start()
         assert_closed_and_working(servers)
-        assert follower.interrupt() == 0
-        assert "removed from the raft configuration" in follower.running().output
+        follower.stop(signal.SIGINT)
+        assert "removed from the raft configuration" in follower.process.output
 
 
 def test_tickets_are_demanded_after_the_last_older_server_is_upgraded_and_not_on_the_way_back(tmp_path: Path, old: Program) -> None:
-    servers = Servers(tmp_path, 2, [ACL], first_host=11, network=NETWORK)  # each write needs both
-    changing, other = servers.all
+    servers = servers_in(tmp_path, 2, [ACL], first_host=11, network=NETWORK)  # each write needs both
+    changing, other = servers.machines
     changing.program = old
     with started(servers):
         for program, expected in ((old, "INVALID_ARGUMENT"), (prepared_rostra(), REFUSED), (old, "INVALID_ARGUMENT")):
@@ -137,15 +140,15 @@ def test_tickets_are_demanded_after_the_last_older_server_is_upgraded_and_not_on
                 changing.kill()
                 changing.program = program
                 changing.start()
-            for server in servers.all:
+            for server in servers.machines:
                 put(server, "/v1/kv/a", server.name)
             eventually(lambda expected=expected: call(port_of(other), f"{CONSENSUS}Propose") == expected, 10, expected)
-        assert other.running().output.count("until this older server is upgraded") == 1
+        assert other.process.output.count("until this older server is upgraded") == 1
 
 
 def test_an_older_client_agent_reaches_raft_only_with_the_token_of_its_caller(tmp_path: Path, old: Program) -> None:
-    with started(Servers(tmp_path, 1, [ACL], first_host=15, network=NETWORK)) as servers:
-        (server,), host = servers.all, f"{NETWORK}.16"
+    with started(servers_in(tmp_path, 1, [ACL], first_host=15, network=NETWORK)) as servers:
+        (server,), host = servers.machines, f"{NETWORK}.16"
         command = ["agent", "-node=c", f"-bind={host}", f"-client={host}", f"-data-dir={tmp_path}/c"]
         command += [*server.ports.flags("http", "dns", "grpc", "serf_lan"), f"-retry-join={server.host}:{server.ports.serf_lan}"]
         api = Api(f"{host}:{server.ports.http}")
@@ -166,10 +169,10 @@ def test_with_the_log_on_etcd_servers_have_tickets_too(tmp_path: Path) -> None:
     with etcd.started(etcd.Etcd(tmp_path)) as cluster, started(on_etcd(tmp_path, cluster, [ACL], count=2)) as servers:
         assert_closed_and_working(servers)
         leader = servers.wait_for_leader()
-        follower = next(server for server in servers.all if server is not leader)
+        follower = next(server for server in servers.machines if server is not leader)
         streams = 'rostra_rpc_open_streams{method="Propose",service="rostra.v1.ConsensusService"}'
 
-        def proposers(server: Server) -> float:
+        def proposers(server: Machine) -> float:
             lines = server.api.ask("GET", "/v1/agent/metrics?format=prometheus", headers={"X-Consul-Token": ROOT}).text.splitlines()
             return next(float(line.split()[1]) for line in lines if line.startswith(streams))
 
@@ -178,15 +181,15 @@ def test_with_the_log_on_etcd_servers_have_tickets_too(tmp_path: Path) -> None:
 
 def test_where_names_are_not_checked_a_certificate_proves_nothing_and_tickets_decide(tmp_path: Path, pki: Pki) -> None:
     flags = [ACL, tls_flag(made(pki, "client"), "")]
-    with started(Servers(tmp_path, 2, flags, first_host=21, network=NETWORK)) as servers:
+    with started(servers_in(tmp_path, 2, flags, first_host=21, network=NETWORK)) as servers:
         assert_closed_and_working(servers, certificate=made(pki, "server"))
 
 
 def test_where_names_are_checked_only_the_certificate_of_a_server_of_this_datacenter_counts(tmp_path: Path, pki: Pki) -> None:
     domain = "-domain=example.org"
     flags = [ACL, tls_flag(made(pki, "server", domain)), domain, f"-grpc-addr={NETWORK}.31:{Ports.free(f'{NETWORK}.31').grpc}"]
-    with started(Servers(tmp_path, 1, flags, first_host=31, network=NETWORK)) as servers:
-        (server,), door = servers.all, flags[-1].partition("=")[2]
+    with started(servers_in(tmp_path, 1, flags, first_host=31, network=NETWORK)) as servers:
+        (server,), door = servers.machines, flags[-1].partition("=")[2]
         client, cli = made(pki, "client", domain), made(pki, "cli", domain)
         for stranger in (cli, made(pki, "server"), made(pki, "server", domain, "-dc=dc2")):
             assert_closed_and_working(servers, certificate=stranger)
@@ -198,7 +201,7 @@ def test_where_names_are_checked_only_the_certificate_of_a_server_of_this_datace
         another = made(pki, "server", domain)
         assert call(port_of(server), f"{CONSENSUS}Propose", certificate=another) == "INVALID_ARGUMENT"
         assert call(door, f"{CONSENSUS}Attach", certificate=another) == "INVALID_ARGUMENT"
-        assert OPEN_WARNING not in server.running().output
+        assert OPEN_WARNING not in server.process.output
 
 
 @pytest.mark.interop
@@ -211,8 +214,8 @@ def test_without_access_control_consuls_certificates_protect_the_log_and_operato
         (tmp_path / "consul-agent-ca.pem", tmp_path / f"dc1-{kind}-consul-0.pem", tmp_path / f"dc1-{kind}-consul-0-key.pem")
         for kind in ("server", "client")
     )
-    with started(Servers(tmp_path, 2, [tls_flag(of_server)], first_host=41, network=NETWORK)) as servers:
-        assert open_to(port_of(servers.all[0]), certificate=of_client) == FOR_AGENTS | {
+    with started(servers_in(tmp_path, 2, [tls_flag(of_server)], first_host=41, network=NETWORK)) as servers:
+        assert open_to(port_of(servers.machines[0]), certificate=of_client) == FOR_AGENTS | {
             "ListRoles",
             "GetConfiguration",
             "ChangeMember",
@@ -221,8 +224,8 @@ def test_without_access_control_consuls_certificates_protect_the_log_and_operato
 
 
 def test_the_roles_of_a_client_node_meet_with_its_certificate_and_another_client_needs_a_token(tmp_path: Path, pki: Pki) -> None:
-    with started(Servers(tmp_path, 1, [ACL, tls_flag(made(pki, "server"))], first_host=51, network=NETWORK)) as servers:
-        (server,), host, own, other = servers.all, f"{NETWORK}.52", made(pki, "client"), made(pki, "client")
+    with started(servers_in(tmp_path, 1, [ACL, tls_flag(made(pki, "server"))], first_host=51, network=NETWORK)) as servers:
+        (server,), host, own, other = servers.machines, f"{NETWORK}.52", made(pki, "client"), made(pki, "client")
         door = f"{host}:{server.ports.grpc}"
         command = ["gossip", "-node=c", "-datacenter=dc1", f"-bind={host}", f"-grpc-addr={door}", f"-data-dir={tmp_path}/c", ACL]
         joining = [*server.ports.flags("serf_lan"), f"-retry-join={server.host}:{server.ports.serf_lan}", tls_flag(own)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from .machines import Site
+from tests.process.harness.machines import Site
 
 
 def init(site: Site, name: str) -> Path:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from rostra.client.sync import Client
-from tests.process.admission.machines import Machine
+from tests.process.harness.machines import Machine
 
 
 class Store:

@@ -8,9 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.ports import Ports
-
-from .machines import Machine, Site, site_in
 
 
 class Grant(NamedTuple):
@@ -38,7 +37,7 @@ class SecureCluster:
 
     def add_client(self, name: str, *flags: str, host: str = "") -> Machine:
         """Returns when it serves."""
-        return self.site.machine(name, host).start(f"-invite={self.servers[0].invite()}", *flags).serves()
+        return self.site.machine(name, host=host).start(f"-invite={self.servers[0].invite()}", *flags).serves()
 
     def grant(self, program: str, *flags: str, name: str = "") -> Grant:
         """Runs ``rostra grant -program``. The settings name the first client."""

@@ -10,8 +10,7 @@ from contextlib import contextmanager
 import httpx
 
 from tests.process.harness.http import Api
-
-from .machines import Machine
+from tests.process.harness.machines import Machine
 
 PATIENT = '-hcl=performance { rpc_hold_timeout = "25s" }'
 """On a busy machine, an election can take longer than the usual hold time."""

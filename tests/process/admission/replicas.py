@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+from tests.process.harness.defaults import SOON_S
 from tests.support.waiting import eventually
-
-from .machines import SOON_S
 
 
 def start_replica(site, name, server, invitation, *flags):

@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, Site
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, Machine, Site
 
 SECRETS = "/v1/operator/secrets"
 

@@ -5,9 +5,8 @@ from __future__ import annotations
 import json
 import re
 
+from tests.process.harness.machines import Machine, Site
 from tests.support.ports import free_port
-
-from .machines import Machine, Site
 
 
 class SecureSplit:

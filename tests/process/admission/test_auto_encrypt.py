@@ -8,11 +8,11 @@ from pathlib import Path
 
 import httpx
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 from tests.process.tls.pki import Pki
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, site_in
 
 ROOTS = "/v1/connect/ca/roots?pem=true"
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, Machine, site_in
 
 pytestmark = pytest.mark.process
 

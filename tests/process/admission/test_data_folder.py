@@ -16,11 +16,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.damage import DAMAGES
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
-from .machines import SOON_S, Machine, Site, site_in
 from .split_servers import init
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(sized(600, full=3600))]

@@ -8,14 +8,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.etcd import Etcd, Files, started
+from tests.process.harness.machines import site_in
 from tests.process.harness.program import Program
 from tests.process.harness.running import Running
 from tests.process.tls.pki import Pki
 from tests.support.waiting import eventually
 
 from .etcd_secrets import init
-from .machines import SOON_S, site_in
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(600)]
 

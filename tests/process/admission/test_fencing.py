@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.admission.machines import SOON_S, site_in
 from tests.process.admission.secrets import init, token_in
 from tests.process.deploy.previous import NoHistory, fifth_version, last_version, prepared_version
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.http import index_of
+from tests.process.harness.machines import site_in
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import ROLES
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, Machine, Site, site_in
 
 ROOT = Path(__file__).parents[3]
 FILES = ROOT / "docs/reference/data-folder.md"

@@ -6,9 +6,8 @@ import asyncio
 import json
 from pathlib import Path
 
-from tests.process.cluster.relay import Relay
-
-from .machines import Machine, Site, site_in
+from tests.process.harness.machines import Machine, Site, site_in
+from tests.process.harness.relay import Relay
 
 FORWARDED, UNUSED = "127.0.33.200", "127.0.33.201"
 

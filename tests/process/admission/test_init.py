@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 
 from rostra.common.admission.cluster_file import read_cluster_file
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import ROLES
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
 
-from .machines import SOON_S, Machine, Site, site_in
 from .secrets import init, token_in
 
 NAMES = {"one", "two", "three"}

@@ -9,11 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import ROLES
+from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
 
 from .load import PATIENT, load_on
-from .machines import SOON_S, Machine, site_in
 
 LIFETIME_S = int(os.environ.get("ROSTRA_TEST_LIFETIME_S", "20"))
 SHORT_LIVES = f'-hcl=certificate_lifetime = "{LIFETIME_S}s"'

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.admission.machines import SOON_S, Machine, site_in
 from tests.process.admission.secrets import init, token_in
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
 
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, Machine, Site, site_in
 
 PAY = '-hcl=service { name = "pay" port = 80 token = "%s" }'
 

@@ -6,8 +6,9 @@ from msgspec.structs import replace
 
 from rostra.common.admission.invitation import read_invitation
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 
-from .machines import SOON_S, site_in
 from .replicas import serves, start_replica
 from .split_servers import SecureSplit, load_token
 

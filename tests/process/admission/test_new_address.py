@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, site_in
 
 
 def test_a_client_that_missed_new_secrets_returns_as_the_error_of_join_says(tmp_path: Path) -> None:

@@ -14,9 +14,9 @@ from msgspec.structs import replace
 
 from rostra.common.admission.invitation import read_invitation
 from tests.process.access.grpc_calls import discovery, found
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, Machine, Site, site_in
 
 
 @pytest.fixture(scope="module")

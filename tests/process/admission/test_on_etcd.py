@@ -10,11 +10,12 @@ import pytest
 
 from rostra.agent.config.values import ALL_ROLES
 from tests.process.admission.fenced_store import Store
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.etcd import Etcd, started
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
 
 from .etcd_secrets import init
-from .machines import SOON_S, Machine, Site, site_in
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(600)]
 

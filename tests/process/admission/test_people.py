@@ -12,10 +12,10 @@ from pathlib import Path
 
 import grpc
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Site, site_in
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, Site, site_in
 
 OF_A_CLIENT = ("gateway", "dns", "local", "gossip")
 

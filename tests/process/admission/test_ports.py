@@ -9,11 +9,12 @@ from pathlib import Path
 import pytest
 
 from rostra.common.model.admission import node_accessor
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import ROLES
+from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
 
 from ..deploy.previous import NoHistory, prepared_version, third_version
-from .machines import SOON_S, Machine, site_in
 
 IMPATIENT = '-hcl=performance { rpc_hold_timeout = "2s" }'
 KEY, OTHER = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))

@@ -9,10 +9,10 @@ import pytest
 
 from rostra.cli.programs import PROGRAMS
 from rostra.common.model.runners import RUNNER_SERVICE
+from tests.process.harness.defaults import SOON_S
 from tests.support.waiting import eventually
 
 from .granted import SecureCluster, secure_cluster
-from .machines import SOON_S
 from .secrets import is_over
 
 

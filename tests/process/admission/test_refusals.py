@@ -16,12 +16,13 @@ from rostra.client.sync import Client
 from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.v1 import keys_pb2, keys_pb2_grpc
 from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.process.harness.program import prepared_rostra
 from tests.process.harness.running import Running
 from tests.process.local.watch_handlers import Handlers
 from tests.support.waiting import eventually
 
-from .machines import SOON_S, Machine, Site, site_in
 from .secrets import init, token_in
 
 WATCHES = {

@@ -8,10 +8,11 @@ import httpx
 import pytest
 
 from tests.process.deploy.previous import NoHistory, fifth_version, prepared_version
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
-from .machines import SOON_S, site_in
 from .replicas import exits_as_removed, serves, start_replica
 from .split_servers import init, load_token
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import TRUSTING
+from tests.process.harness.machines import Site, site_in
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, Site, site_in
 
 pytestmark = pytest.mark.process
 

@@ -11,8 +11,9 @@ from rostra.common.backup.sources import open_backup
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.model.keys import KeyValue
 from tests.process.admission.fenced_store import Store
-from tests.process.admission.machines import SOON_S, Machine, site_in
 from tests.process.admission.secrets import init, token_in
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
 
 

@@ -7,9 +7,9 @@ import re
 import shutil
 from pathlib import Path
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, site_in
 
 
 def test_a_stolen_server_is_shut_out_and_the_new_files_admit_its_replacement(tmp_path: Path) -> None:

@@ -7,9 +7,9 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 from tests.process.harness.program import prepared_rostra
-
-from .machines import SOON_S, site_in
 
 pytestmark = pytest.mark.process
 

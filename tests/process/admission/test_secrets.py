@@ -12,11 +12,12 @@ import pytest
 from cryptography import x509
 
 from tests.process.deploy.previous import NoHistory, prepared_version, third_version
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import ROLES
+from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
 
 from .load import PATIENT, load_on
-from .machines import SOON_S, Machine, site_in
 from .secrets import SECRETS, is_over, progress
 
 

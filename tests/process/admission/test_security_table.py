@@ -24,9 +24,9 @@ from rostra.common.client_tls import client_context
 from rostra.errors import PermissionDenied
 from rostra.v1 import catalog_pb2, consensus_pb2
 from tests.process.access.grpc_calls import CONSENSUS, REFUSED, Certificate, call
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, Machine, Site, site_in
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 

@@ -9,9 +9,9 @@ import pytest
 
 from rostra.common.admission.invitation import read_invitation
 from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
-
-from .machines import SOON_S, Machine, Site, site_in
 
 SERVICES = '-hcl=services = [{ name = "blog", port = 80, check = { ttl = "1h", status = "passing" } }, { name = "pay", port = 81 }]'
 

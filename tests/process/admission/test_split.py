@@ -11,11 +11,12 @@ import pytest
 
 from rostra.v1 import consensus_pb2, consensus_pb2_grpc, gossip_pb2, gossip_pb2_grpc
 from tests.process.admission.fenced_store import Store
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import site_in
 from tests.support.ports import free_port
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
-from .machines import SOON_S, site_in
 from .split_servers import SecureSplit, init, load_token, secrets_of
 
 

@@ -14,11 +14,12 @@ from pathlib import Path
 import pytest
 
 from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.lan import reason_against
+from tests.process.harness.machines import Machine, Site, site_on_lan
 from tests.process.harness.program import Program, prepared_rostra
 from tests.support.waiting import eventually
 
-from .hosts import SOON_S, Agent, Town, town_in
 from .secrets import found_on, secrets_in, token_in
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
@@ -29,11 +30,11 @@ ATTEMPT_S = 10.0
 
 
 @pytest.fixture
-def town(tmp_path: Path) -> Iterator[Town]:
+def site(tmp_path: Path) -> Iterator[Site]:
     if reason := reason_against():
         pytest.skip(reason)
-    with town_in(tmp_path, (*SERVERS, "web", "away", "early", "again")) as town:
-        yield town
+    with site_on_lan(tmp_path, (*SERVERS, "web", "away", "early", "again")) as site:
+        yield site
 
 
 @pytest.fixture(params=["new", "upgraded"])
@@ -45,13 +46,13 @@ def first_program(request: pytest.FixtureRequest) -> Program:
         pytest.skip(str(error))
 
 
-def test_a_theft_and_then_a_total_loss(town: Town, first_program: Program) -> None:
-    secrets, stolen_files, place = (town.folder / name for name in ("secrets", "stolen-files", "backups"))
-    s1, s2, stolen, web, away, early, again = town.agents.values()
-    made = first_program.run(town.folder, "init", "-servers", ",".join(town[name].address for name in SERVERS), str(secrets))
+def test_a_theft_and_then_a_total_loss(site: Site, first_program: Program) -> None:
+    secrets, stolen_files, place = (site.folder / name for name in ("secrets", "stolen-files", "backups"))
+    s1, s2, stolen, web, away, early, again = site.machines
+    made = first_program.run(site.folder, "init", "-servers", ",".join(site[name].host for name in SERVERS), str(secrets))
     assert made.returncode == 0, made.stderr
     shutil.copytree(secrets, stolen_files)
-    town.token = stolen_token = token_in(secrets)
+    site.token = stolen_token = token_in(secrets)
     saves = f"-backup-to={place}"
     for server, files in ((s1, secrets), (s2, secrets), (stolen, stolen_files)):
         server.start(f"-init-from={files}/cluster.json", "-bootstrap-expect=3", saves, program=first_program)
@@ -72,7 +73,7 @@ def test_a_theft_and_then_a_total_loss(town: Town, first_program: Program) -> No
     with returning(again, thiefs_file):
         said = s1.cli("rotate", "all", "-stolen=s3", "-keep=s1,s2,web,away", "-yes", str(secrets))
     assert "The newest backup has the present members and secrets" in said
-    town.token = token_in(secrets)
+    site.token = token_in(secrets)
     new_secrets = secrets_in(secrets)
     assert found_on(s1.data, new_secrets) == set(new_secrets), "the search finds them where they are"
 
@@ -84,15 +85,15 @@ def test_a_theft_and_then_a_total_loss(town: Town, first_program: Program) -> No
     s2.start(f"-init-from={secrets}/cluster.json", "-bootstrap-expect=3", saves)
     away.start()
     for client in (web, away):
-        assert client.serves().cli("kv", "get", "motto") == "hello"
+        assert client.serves().cli("kv", "get", "motto") == "hello\n"
     eventually(lambda: web.voters() == {"s1", "s2"}, SOON_S)
 
     # The stolen machine returns with its disk, and then as a new one.
     stolen.kill()
     stolen.start()
-    eventually(lambda: "cannot fetch its certificate" in stolen.processes[-1].output, SOON_S, "the stolen server is refused")
+    eventually(lambda: "cannot fetch its certificate" in stolen.process.output, SOON_S, "the stolen server is refused")
     early.kill()
-    assert early.start(thiefs_file, "-node=late", f"-data-dir={early.data}/late").processes[-1].wait(SOON_S) == 1
+    assert early.start(thiefs_file, "-node=late", f"-data-dir={early.data}/late").process.wait(SOON_S) == 1
     assert s1.api.get("/v1/acl/nodes", headers={"X-Consul-Token": stolen_token}).status_code == 403
     assert {each["Node"] for each in json.loads(s1.cli("node", "list", "-format=json"))} == {"s1", "s2", "web", "away"}
     assert {each["Name"] for each in s1.api.get("/v1/agent/members").json() if each["Status"] == 1} == {"s1", "s2", "web", "away"}
@@ -100,19 +101,19 @@ def test_a_theft_and_then_a_total_loss(town: Town, first_program: Program) -> No
         assert found_on(machine.data, new_secrets) == set(), machine.name
 
 
-def leads(server: Agent, desk: Agent) -> bool:
+def leads(server: Machine, desk: Machine) -> bool:
     desk.run("operator", "raft", "transfer-leader", f"-id={(server.data / 'node-id').read_text().strip()}")
-    return desk.api.get("/v1/status/leader").json() == f"{server.address}:8300"
+    return desk.api.get("/v1/status/leader").json() == f"{server.host}:8300"
 
 
 @contextmanager
-def returning(machine: Agent, *flags: str) -> Iterator[None]:
+def returning(machine: Machine, *flags: str) -> Iterator[None]:
     """The machine asks for admission again and again, each time with a new name and a new data folder."""
     done = threading.Event()
 
     def attempts() -> None:
         for number in itertools.count():
-            process = machine.start(*flags, f"-node=thief-{number}", f"-data-dir={machine.data}/{number}").processes[-1]
+            process = machine.start(*flags, f"-node=thief-{number}", f"-data-dir={machine.data}/{number}").process
             until = time.monotonic() + ATTEMPT_S
             while process.is_running and time.monotonic() < until and not done.wait(0.2):
                 pass

@@ -15,10 +15,10 @@ import pytest
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
+from ..harness.machines import Machine
 from ..harness.program import Program, this_rostra
 from ..harness.running import Running
 from .granted import SecureCluster, secure_cluster
-from .machines import Machine
 
 pytestmark = pytest.mark.process
 

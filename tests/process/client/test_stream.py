@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..consensus.servers import Server, Servers, started
+from ..harness.machines import Machine, Site, servers_in, started
 from ..harness.program import Program, this_rostra
 from ..harness.running import Running
 
@@ -29,16 +29,16 @@ Start = Callable[[str], Running]
 
 
 @pytest.fixture(scope="module")
-def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
-    with started(Servers(tmp_path_factory.mktemp("servers"), 3, first_host=81)) as found:
+def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    with started(servers_in(tmp_path_factory.mktemp("servers"), 3, first_host=81)) as found:
         yield found
 
 
 @pytest.fixture
-def start(servers: Servers, tmp_path: Path) -> Iterator[Start]:
+def start(servers: Site, tmp_path: Path) -> Iterator[Start]:
     """Starts a program, and returns when it is registered."""
     program = Program([sys.executable, str(Path(__file__).with_name("program.py"))], this_rostra().environment)
-    doors = [f"{server.host}:{server.ports.grpc}" for server in servers.all]
+    doors = [f"{server.host}:{server.ports.grpc}" for server in servers.machines]
     processes: list[Running] = []
 
     def start(service: str) -> Running:
@@ -51,14 +51,14 @@ def start(servers: Servers, tmp_path: Path) -> Iterator[Start]:
         process.kill()
 
 
-def instances(servers: Servers, service: str) -> list[Any]:
+def instances(servers: Site, service: str) -> list[Any]:
     """As every running server has them. With their indexes: an instance that was away has new ones."""
     first, *others = [server.api.get(f"/v1/health/service/{service}?passing&stale").json() for server in servers.up]
     assert others == [first] * len(others)
     return list(first)
 
 
-def server_of(servers: Servers, process: Running) -> Server | None:
+def server_of(servers: Site, process: Running) -> Machine | None:
     """The running server to which the program has a connection."""
     connections = psutil.Process(process.pid).net_connections("tcp")
     hosts = {each.raddr.ip.removeprefix("::ffff:") for each in connections if each.status == psutil.CONN_ESTABLISHED}
@@ -66,14 +66,14 @@ def server_of(servers: Servers, process: Running) -> Server | None:
 
 
 @contextmanager
-def a_grace_period(servers: Servers, start: Start, name: str) -> Iterator[None]:
+def a_grace_period(servers: Site, start: Start, name: str) -> Iterator[None]:
     """Begins with the death of a program, and ends when that is removed: for a living one, enough time to be removed too."""
     start(name).kill()
     yield
     eventually(lambda: instances(servers, name) == [], 30, f"{name} is removed")
 
 
-def test_a_program_that_was_killed_is_gone_after_the_grace_period(servers: Servers, start: Start) -> None:
+def test_a_program_that_was_killed_is_gone_after_the_grace_period(servers: Site, start: Start) -> None:
     process = start("killed")
     (found,) = eventually(lambda: instances(servers, "killed"), 10)
     assert found["Node"]["Meta"] == {"external-node": "true"}
@@ -82,7 +82,7 @@ def test_a_program_that_was_killed_is_gone_after_the_grace_period(servers: Serve
     assert process.output.count("\n") == 0, "it complained"
 
 
-def test_a_program_stays_when_its_server_or_the_leader_is_killed(servers: Servers, start: Start) -> None:
+def test_a_program_stays_when_its_server_or_the_leader_is_killed(servers: Site, start: Start) -> None:
     process = start("lives")
     before = eventually(lambda: instances(servers, "lives"), 10)
 

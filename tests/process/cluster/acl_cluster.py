@@ -6,8 +6,8 @@ from typing import Final
 
 from tests.support.waiting import eventually
 
+from ..harness.fleet import Node
 from ..harness.http import Json
-from .fleet import Node
 
 TOGETHER_S: Final = 60.0
 SERVERS, CLIENTS = ("dc1-s1", "dc1-s2", "dc1-s3"), ("busy", "idle")

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from .fleet import AGENTS, FORMS, Fleet
+from tests.process.harness.fleet import AGENTS, FORMS, Fleet
 
 BLOCKS = {form: 60 + 2 * number for number, form in enumerate(FORMS)}
 
@@ -15,10 +15,16 @@ AS_AGENTS = pytest.mark.parametrize("started", [AGENTS], indirect=True, scope="m
 those of this folder that are run in both forms, and those of a single node in six processes. The second form costs twice the processor."""
 
 
+@pytest.fixture(scope="module")
+def fleet_flags():
+    """A file overrides this fixture to change the settings of its fleet."""
+    return ()
+
+
 @pytest.fixture(scope="module", params=FORMS)
-def started(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+def started(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, fleet_flags) -> Iterator[Fleet]:
     """Three servers and the client ``c1``. Use ``fleet``."""
-    fleet = Fleet(tmp_path_factory.mktemp("fleet"), request.param, block=BLOCKS[request.param])
+    fleet = Fleet(tmp_path_factory.mktemp("fleet"), request.param, block=BLOCKS[request.param], flags=fleet_flags)
     fleet.add_client("c1")
     with fleet.running():
         yield fleet

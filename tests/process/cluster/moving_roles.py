@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.support.waiting import eventually
 
-from ..harness.deployment import FAST
+from ..harness.defaults import STABLE_LEADER
 from ..harness.http import Api
 from ..harness.lan import Lan
 from ..harness.running import Running
@@ -31,7 +31,7 @@ class Server:
     def start(self, part):
         host = self.lan.hosts[part]
         command = ["agent", "-server", "-roles=gossip,local,gateway", "-client=0.0.0.0"] if part == "gossip" else [part]
-        command += ["-node=server", "-bootstrap", f"-data-dir={self.directory / part}/data", *FAST]
+        command += ["-node=server", "-bootstrap", f"-data-dir={self.directory / part}/data", STABLE_LEADER]
         command += [f"-advertise={host.address}", f"-grpc-addr={host.address}:8503"]
         command += [f"-{other}={other}:8503" for other in PARTS if other != part]
         self.processes[part] = Running(host.program(), self.directory / part, command)

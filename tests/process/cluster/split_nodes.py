@@ -6,7 +6,8 @@ import itertools
 
 from tests.support.ports import Ports
 
-from ..harness.deployment import FAST, Deployment
+from ..harness.defaults import STABLE_LEADER
+from ..harness.deployment import Deployment
 from ..harness.split import PARTS, SplitServer
 
 SOON_S = 40.0
@@ -25,7 +26,7 @@ class Site:
 
     def agent(self, name, *flags, commands=("agent",)):
         host, ports, folder = next(self._hosts), Ports.free(), self._folder / name
-        own = [f"-node={name}", f"-bind={host}", f"-data-dir={folder}/data", EAGER, *FAST, *ports.flags(), *flags]
+        own = [f"-node={name}", f"-bind={host}", f"-data-dir={folder}/data", EAGER, STABLE_LEADER, *ports.flags(), *flags]
         return self.keep(Deployment(folder, name, ports, {each: [each, *own] for each in commands}, folder / "data", host))
 
     def keep(self, node):

@@ -8,9 +8,8 @@ from typing import Any
 
 import pytest
 
+from tests.process.harness.fleet import AGENTS, Fleet, Node
 from tests.support.waiting import eventually
-
-from .fleet import AGENTS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 

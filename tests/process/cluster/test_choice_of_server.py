@@ -16,10 +16,10 @@ import pytest
 
 from tests.support.waiting import Stopwatch, eventually
 
+from ..harness.fleet import AGENTS, Fleet, Node
 from ..harness.http import Json, index_of
 from ..harness.lan import Lan, reason_against
 from .acl_cluster import ACL, CLIENTS, MANAGEMENT, SERVERS, TOGETHER_S, put
-from .fleet import AGENTS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 

@@ -20,12 +20,12 @@ import pytest
 from rostra.v1 import catalog_pb2
 from rostra.v1.registration_pb2 import RegisterProgramRequest
 from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
+from tests.process.harness.fleet import FORMS, Fleet, Node
 from tests.support.waiting import eventually
 
 from ..local.targets import Web
 from ..local.visibility import assert_each_change_is_seen_at_once
 from .conftest import AS_AGENTS, BLOCKS
-from .fleet import CALM, FORMS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop("consul", "dig", "curl")]
 
@@ -40,7 +40,7 @@ def started(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     """Three servers, and the client ``c1`` that reads a folder of definitions and may run scripts. Use ``fleet``."""
     folder = tmp_path_factory.mktemp("fleet")
     (folder / "definitions").mkdir()
-    fleet = Fleet(folder, request.param, block=BLOCKS[request.param] + 30, flags=[CALM])
+    fleet = Fleet(folder, request.param, block=BLOCKS[request.param] + 30)
     settings = f'-hcl=check_update_interval = "{HELD_BACK_S}s"'
     fleet.add_client("c1", f"-config-dir={folder / 'definitions'}", "-enable-script-checks", settings)
     with fleet.running():

@@ -10,7 +10,7 @@ import pytest
 from tests.support.waiting import eventually
 
 from ..conftest import Start
-from ..consensus.servers import Servers
+from ..harness.machines import servers_in
 from ..harness.names import Resolver
 from ..harness.program import Program
 from ..tls.pki import Pki
@@ -21,15 +21,15 @@ NETWORK = "127.0.179"
 
 
 def test_a_server_with_no_way_to_start_a_cluster_is_joined_later(tmp_path: Path) -> None:
-    servers = Servers(tmp_path, 2, ['-hcl=autopilot { server_stabilization_time = "0s" }'], first_host=1, network=NETWORK)
-    first, second = servers.all
-    for server in servers.all:
-        server.command = [flag for flag in server.command if not flag.startswith(("-bootstrap-expect", "-retry-join"))]
-    first.command.append("-bootstrap")
+    servers = servers_in(tmp_path, 2, ['-hcl=autopilot { server_stabilization_time = "0s" }'], first_host=1, network=NETWORK)
+    first, second = servers.machines
+    for server in servers.machines:
+        server.flags = [flag for flag in server.flags if not flag.startswith(("-bootstrap-expect", "-retry-join"))]
+    first.flags.append("-bootstrap")
     try:
         first.start()
         second.start()
-        second.running().wait_for_line("waits for rostra join", 30.0)
+        second.process.wait_for_line("waits for rostra join", 30.0)
         eventually(lambda: second.leader() == "" and first.leader(), 30.0)
         answer = second.api.put(f"/v1/agent/join/{first.host}:{first.ports.serf_lan}")
         assert answer.status_code == 200, answer.text
@@ -64,11 +64,11 @@ def test_changed_files_are_reloaded_and_the_log_goes_to_syslog(start_dev: Start,
 @pytest.mark.parametrize("name", ["rostra", pytest.param("consul", marks=pytest.mark.interop("consul"))])
 def test_addresses_of_another_datacenter_are_translated(name: str, tmp_path: Path) -> None:
     program = Program(["consul"]) if name == "consul" else None
-    one = Servers(tmp_path / "1", 1, ["-hcl=translate_wan_addrs = true"], 11, network=NETWORK, program=program)
-    two = Servers(tmp_path / "2", 1, ["-datacenter=dc2"], 12, network=NETWORK, program=program)
-    near, far = one.all[0], two.all[0]
-    near.command += [f"-serf-wan-port={near.ports.serf_wan}"]
-    far.command += [f"-serf-wan-port={far.ports.serf_wan}", f"-retry-join-wan={near.host}:{near.ports.serf_wan}", "-retry-interval-wan=1s"]
+    one = servers_in(tmp_path / "1", 1, ["-hcl=translate_wan_addrs = true"], 11, network=NETWORK, program=program)
+    two = servers_in(tmp_path / "2", 1, ["-datacenter=dc2"], 12, network=NETWORK, program=program)
+    near, far = one.machines[0], two.machines[0]
+    near.flags += [f"-serf-wan-port={near.ports.serf_wan}"]
+    far.flags += [f"-serf-wan-port={far.ports.serf_wan}", f"-retry-join-wan={near.host}:{near.ports.serf_wan}", "-retry-interval-wan=1s"]
     tagged = {"lan": "10.2.0.1", "wan": "203.0.113.1"}
     web = {"Service": "web", "Address": "10.2.0.2", "Port": 80, "TaggedAddresses": {"wan": {"Address": "203.0.113.2", "Port": 8080}}}
     try:

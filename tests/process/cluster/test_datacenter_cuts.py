@@ -16,8 +16,8 @@ from tests.support.waiting import eventually
 
 from ..deploy.previous import NoHistory, fourth_version, prepared_version
 from ..harness.etcd import Etcd, Member
+from ..harness.fleet import AGENTS, ROLES_APART, Fleet
 from ..harness.lan import NOBODY, Lan, reason_against
-from .fleet import AGENTS, ROLES_APART, Fleet
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
 

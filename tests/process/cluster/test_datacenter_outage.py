@@ -6,9 +6,8 @@ from base64 import b64encode
 
 import pytest
 
+from tests.process.harness.fleet import AGENTS, Fleet
 from tests.support.waiting import eventually
-
-from .fleet import AGENTS, CALM, Fleet
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -22,7 +21,7 @@ acl { enabled = true  default_policy = "deny"  enable_token_replication = true  
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory):
     """A server and a client in dc1, and a server in dc2."""
-    folder, flags = tmp_path_factory.mktemp("outage"), (CALM, "-retry-interval-wan=1s", f"-encrypt={FIRST}")
+    folder, flags = tmp_path_factory.mktemp("outage"), ("-retry-interval-wan=1s", f"-encrypt={FIRST}")
     one = Fleet(folder, AGENTS, block=78, servers=1, flags=[*flags, ACL % "initial_management"])
     join = f"-retry-join-wan={one.servers[0].address}:{one.ports.serf_wan}"
     two = Fleet(folder, AGENTS, block=79, servers=1, datacenter="dc2", flags=[*flags, join, ACL % "replication"])

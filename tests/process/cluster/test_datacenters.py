@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness.fleet import AGENTS, FORMS, Fleet, Node
 from tests.support.waiting import eventually
 
 from ..long_lists import check_long_lists
-from .fleet import AGENTS, FORMS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop("consul", "dig", "curl")]
 

@@ -21,7 +21,7 @@ from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 from ..harness.deployment import HOST, Deployment, dev_agent, six_processes
-from .fleet import AGENTS, Fleet
+from ..harness.fleet import AGENTS, Fleet
 
 pytestmark = pytest.mark.process
 

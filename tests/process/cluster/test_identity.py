@@ -14,8 +14,8 @@ from tests.support.waiting import eventually
 
 from ..deploy import previous
 from ..harness.deployment import HOST
+from ..harness.fleet import QUICK, Node, Recipe
 from ..harness.http import PLAIN
-from .fleet import QUICK, Node, Recipe
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop("dig")]
 

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
+from tests.process.harness.fleet import AGENTS, Fleet
 from tests.support.waiting import eventually
 
 from ..deploy.previous import ROOT, NoHistory, program_of, third_version
 from ..tls.pki import Pki
-from .fleet import AGENTS, Fleet
 from .recorder import ACTIVE, IDLE, Recorder, recording
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]

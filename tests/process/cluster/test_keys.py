@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 
+from ..harness.fleet import Fleet, Node
 from ..harness.http import PLAIN, index_of
-from .fleet import Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 

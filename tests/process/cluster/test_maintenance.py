@@ -13,8 +13,8 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..consensus.servers import Server, Servers, started
 from ..deploy.previous import NoHistory, prepared_version, second_version
+from ..harness.machines import Machine, Site, servers_in, started
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
 
@@ -33,9 +33,9 @@ SOON_S = 60.0
 class Cluster:
     """Two servers, so that one of them passes the order on."""
 
-    def __init__(self, folder: Path, servers: Servers, stack: ExitStack) -> None:
+    def __init__(self, folder: Path, servers: Site, stack: ExitStack) -> None:
         self.folder, self.servers, self.stack = folder, servers, stack
-        self.first = servers.all[0]
+        self.first = servers.machines[0]
 
     def start(self, roles: str, node: str, host: str, *flags: str, program: Program | None = None) -> Running:
         tokens = f'agent = "{AGENT}", config_file_service_registration = "{DEFINITIONS}"'
@@ -73,26 +73,28 @@ class Cluster:
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     acl = ACL.format(f'initial_management = "{MANAGEMENT}", agent = "{MANAGEMENT}"')
-    servers = Servers(tmp_path, 2, [f"-hcl={acl}"], network="127.0.34")
-    for server in servers.all:
-        server.command.append(f'-hcl=audit {{ enabled = true, sink "file" {{ type = "file", path = "{server.folder}/audit.json" }} }}')
+    servers = servers_in(tmp_path, 2, [f"-hcl={acl}"], network="127.0.34")
+    for server in servers.machines:
+        server.flags.append(
+            f'-hcl=audit {{ enabled = true, sink "file" {{ type = "file", path = "{tmp_path}/audit-{server.name}.json" }} }}'
+        )
         server.api.act_for(MANAGEMENT)
     with started(servers), ExitStack() as stack:
         for number, (secret, rules) in enumerate(RULES.items()):
-            create(servers.all[0], "policy", f"policy/name/p{number}", {"Name": f"p{number}", "Rules": rules})
+            create(servers.machines[0], "policy", f"policy/name/p{number}", {"Name": f"p{number}", "Rules": rules})
             accessor = str(uuid.UUID(int=number + 100, version=4))
             token = {"AccessorID": accessor, "SecretID": secret, "Description": f"t{number}", "Policies": [{"Name": f"p{number}"}]}
-            create(servers.all[0], "token", f"token/{accessor}", token)
+            create(servers.machines[0], "token", f"token/{accessor}", token)
         yield Cluster(tmp_path, servers, stack)
 
 
-def create(server: Server, kind: str, path: str, body: dict[str, Any]) -> None:
+def create(server: Machine, kind: str, path: str, body: dict[str, Any]) -> None:
     api = server.api
     eventually(lambda: api.put(f"/v1/acl/{kind}", body).is_success or api.get(f"/v1/acl/{path}").is_success, SOON_S, f"a {kind}")
 
 
 def test_maintenance_from_elsewhere_is_that_of_the_node(cluster: Cluster) -> None:
-    host, data, (first, second) = "127.0.34.50", cluster.folder / "far", cluster.servers.all
+    host, data, (first, second) = "127.0.34.50", cluster.folder / "far", cluster.servers.machines
 
     def is_named() -> bool:
         """The caller stays unnamed if the agent or the leader stalls, so each attempt makes a new change."""
@@ -128,7 +130,7 @@ def test_maintenance_from_elsewhere_is_that_of_the_node(cluster: Cluster) -> Non
     assert f'[by the agent, with token {uuid.UUID(int=101, version=4)} "t1"]' in lines
 
     def audited() -> set[tuple[str, str]]:
-        text = "".join(path.read_text() for path in cluster.folder.glob("s?/audit*.json"))
+        text = "".join(path.read_text() for path in cluster.folder.glob("audit*.json"))
         payloads = [json.loads(line)["payload"] for line in text.splitlines() if '"kind":"maintenance"' in line]
         assert all(each["request"]["remote_addr"].startswith("127.") for each in payloads)
         return {(each["request"]["changes"][0]["verb"], each["response"]["outcome"]) for each in payloads}

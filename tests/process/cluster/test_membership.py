@@ -14,9 +14,10 @@ import pytest
 from tests.support.waiting import eventually
 
 from ..harness.callers import Call, Callers
+from ..harness.defaults import QUICK_ELECTIONS
+from ..harness.fleet import ROLES_APART, Fleet, Node
 from ..harness.http import PLAIN
 from .conftest import AS_AGENTS
-from .fleet import ROLES_APART, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop("consul", "dig", "curl")]
 
@@ -31,6 +32,11 @@ BUSY_S = 1.5
 """What a busy machine may add to a promise of a second."""
 ELECTION_S = 1.5
 HOLD_S = 7.0
+
+
+@pytest.fixture(scope="module")
+def fleet_flags():
+    return [QUICK_ELECTIONS]
 
 
 @pytest.fixture

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from tests.process.harness.fleet import AGENTS, Fleet
+
 from ..deploy import previous
-from .fleet import AGENTS, Fleet
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 

@@ -7,9 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness.fleet import ROLES_APART, Fleet
 from tests.support.waiting import eventually
-
-from .fleet import ROLES_APART, Fleet
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop("consul", "dig", "curl")]
 

@@ -10,8 +10,9 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from ..harness.defaults import QUICK_ELECTIONS
+from ..harness.fleet import AGENTS, Fleet, Node
 from ..harness.lan import Lan, reason_against
-from .fleet import AGENTS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -33,7 +34,7 @@ def lan(require: Callable[..., None]) -> Iterator[Lan]:
 @pytest.fixture(scope="module")
 def started(lan: Lan, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     """Three servers, and two clients with a service each. Use ``fleet``."""
-    fleet = Fleet(tmp_path_factory.mktemp("partition"), AGENTS, lan=lan)
+    fleet = Fleet(tmp_path_factory.mktemp("partition"), AGENTS, lan=lan, flags=[QUICK_ELECTIONS])
     for name in CLIENTS:
         fleet.add_client(name)
     with fleet.running():

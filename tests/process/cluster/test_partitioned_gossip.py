@@ -6,9 +6,9 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from ..harness.fleet import AGENTS, Fleet
 from ..harness.lan import Lan, reason_against
 from .acl_cluster import ACL, MANAGEMENT, SERVERS, TOGETHER_S, put
-from .fleet import AGENTS, Fleet
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from .fleet import AGENTS, Fleet
+from tests.process.harness.defaults import QUICK_ELECTIONS
+from tests.process.harness.fleet import AGENTS, Fleet
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -16,7 +17,7 @@ ANSWER_S = 30.0
 
 
 def test_a_session_is_renewed_at_the_new_leader_while_the_old_one_is_paused(tmp_path: Path) -> None:
-    fleet = Fleet(tmp_path, AGENTS, block=BLOCK)
+    fleet = Fleet(tmp_path, AGENTS, block=BLOCK, flags=[QUICK_ELECTIONS])
     client = fleet.add_client("c1")
     with fleet.running(), ThreadPoolExecutor() as pool:
         session = client.api.put("/v1/session/create", {"TTL": "60s"}).json()["ID"]

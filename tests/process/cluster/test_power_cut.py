@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness.fleet import AGENTS, ROLES_APART, Fleet, Node
 from tests.support.waiting import eventually
 
 from ..deploy.previous import NoHistory, prepared_version, second_version
-from .fleet import AGENTS, ROLES_APART, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 

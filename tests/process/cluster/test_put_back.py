@@ -16,8 +16,8 @@ from tests.support.waiting import eventually
 
 from ..deploy import previous
 from ..harness import etcd
+from ..harness.fleet import AGENTS, ROLES_APART, Fleet, Node
 from ..harness.http import index_of
-from .fleet import AGENTS, ROLES_APART, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 

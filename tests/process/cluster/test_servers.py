@@ -10,11 +10,11 @@ from datetime import datetime
 import pytest
 
 from rostra.common.durations import parse_duration
+from tests.process.harness.fleet import FORMS, Fleet, Node
 from tests.support.waiting import eventually
 
 from . import hasty
 from .conftest import AS_AGENTS, BLOCKS
-from .fleet import FORMS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop("consul")]
 

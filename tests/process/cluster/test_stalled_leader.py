@@ -10,10 +10,11 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from ..harness.defaults import QUICK_ELECTIONS
 from ..harness.deployment import HOST
+from ..harness.fleet import AGENTS, Fleet, Node
 from ..harness.http import PLAIN
 from . import hanging
-from .fleet import AGENTS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -27,7 +28,7 @@ def is_troubled(node: Node) -> bool:
 
 
 def test_the_leader_hands_over_whatever_hangs_and_no_lock_is_lost(tmp_path: Path) -> None:
-    fleet = Fleet(tmp_path, AGENTS, block=BLOCK, apart=["dc1-s1"], flags=['-hcl=session_ttl_min = "2s"'])
+    fleet = Fleet(tmp_path, AGENTS, block=BLOCK, apart=["dc1-s1"], flags=[QUICK_ELECTIONS, '-hcl=session_ttl_min = "2s"'])
     odd, other, _ = fleet.servers
     odd.program = hanging.build()
     with fleet.running():

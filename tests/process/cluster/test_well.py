@@ -13,9 +13,9 @@ import pytest
 from tests.support.waiting import eventually
 
 from ..harness.etcd import Etcd, started
+from ..harness.fleet import AGENTS, ROLES_APART, Fleet, Node
 from ..harness.lan import Lan, reason_against
 from . import planted
-from .fleet import AGENTS, ROLES_APART, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 

@@ -15,16 +15,16 @@ import pytest
 
 from ..etcd.cluster import on_etcd
 from ..harness.etcd import Etcd, Member, started
-from .servers import Server, Servers
+from ..harness.machines import Machine, Site, servers_in
 
 ON_ETCD: Final = pytest.mark.interop("etcd", "etcdctl")
 
 
 @contextmanager
-def on(engine: str, folder: Path, seed: int, count: int = 3, flags: Sequence[str] = (), **where: Any) -> Iterator[tuple[Servers, Chaos]]:
+def on(engine: str, folder: Path, seed: int, count: int = 3, flags: Sequence[str] = (), **where: Any) -> Iterator[tuple[Site, Chaos]]:
     """Servers that have not started yet, and what will happen to them. ``engine``: where their log is."""
     if engine == "raft":
-        servers = Servers(folder, count, flags, **where)
+        servers = servers_in(folder, count, flags, **where)
         yield servers, Chaos(servers, seed)
     else:
         with started(Etcd(folder)) as etcd:
@@ -35,7 +35,7 @@ def on(engine: str, folder: Path, seed: int, count: int = 3, flags: Sequence[str
 class Chaos:
     """Leaves every server running at its end."""
 
-    def __init__(self, servers: Servers, seed: int, etcd: Etcd | None = None) -> None:
+    def __init__(self, servers: Site, seed: int, etcd: Etcd | None = None) -> None:
         self._servers = servers
         self._rng = random.Random(seed)
         self.journal: list[str] = []
@@ -59,25 +59,25 @@ class Chaos:
             self._rng.choices(actions, weights)[0]()
 
     def _kill_one(self) -> None:
-        self._kill([self._rng.choice(self._servers.all)])
+        self._kill([self._rng.choice(self._servers.machines)])
 
     def _kill_leader(self) -> None:
         self._kill([self._leader()])
 
     def _kill_majority(self) -> None:
-        count = len(self._servers.all)
-        self._kill(self._rng.sample(self._servers.all, count // 2 + 1))
+        count = len(self._servers.machines)
+        self._kill(self._rng.sample(self._servers.machines, count // 2 + 1))
 
     def _kill_all(self) -> None:
-        self._kill(self._servers.all)
+        self._kill(self._servers.machines)
 
     def _stop_one(self) -> None:
-        self._stop(self._rng.choice(self._servers.all))
+        self._stop(self._rng.choice(self._servers.machines))
 
     def _stop_leader(self) -> None:
         self._stop(self._leader())
 
-    def _kill(self, servers: Sequence[Server]) -> None:
+    def _kill(self, servers: Sequence[Machine]) -> None:
         self._note("kill", servers)
         for server in servers:
             server.kill()
@@ -86,7 +86,7 @@ class Chaos:
         for server in servers:
             server.start()
 
-    def _stop(self, server: Server | Member) -> None:
+    def _stop(self, server: Machine | Member) -> None:
         self._note("stop", [server])
         server.pause()
         self._wait(0.2, 3.0)
@@ -112,19 +112,19 @@ class Chaos:
         with contextlib.suppress(OSError, LookupError):  # no member leads at the moment
             self._etcd.compact()
 
-    def _leader(self) -> Server:
+    def _leader(self) -> Machine:
         """The server that leads, or any if nobody knows one."""
-        for server in self._servers.all:
+        for server in self._servers.machines:
             try:
                 address = server.leader()
             except Exception:  # it is not there to be asked
                 continue
             if address:
-                return next(each for each in self._servers.all if address.startswith(f"{each.host}:"))
-        return self._rng.choice(self._servers.all)
+                return next(each for each in self._servers.machines if address.startswith(f"{each.host}:"))
+        return self._rng.choice(self._servers.machines)
 
     def _wait(self, low: float, high: float) -> None:
         time.sleep(self._rng.uniform(low, high))
 
-    def _note(self, what: str, servers: Sequence[Server | Member]) -> None:
+    def _note(self, what: str, servers: Sequence[Machine | Member]) -> None:
         self.journal.append(f"{time.monotonic() - self._began:7.2f} {what} {' '.join(server.name for server in servers)}")

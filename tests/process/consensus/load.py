@@ -19,7 +19,8 @@ import httpx
 from rostra.v1 import command_pb2
 
 from ..harness.http import PLAIN
-from .servers import Log, Server
+from ..harness.machines import Machine
+from .committed import Log
 
 CALL_LIMIT_S: Final = 3.0
 COUNTER: Final = "counter"
@@ -54,7 +55,7 @@ class Load:
 
     def __init__(
         self,
-        servers: Sequence[Server],
+        servers: Sequence[Machine],
         seed: int,
         *,
         writers: int = 2,
@@ -90,7 +91,7 @@ class Load:
         """Whether so many calls of each sort were answered."""
         return min(len(self.record.acknowledged), len(self.record.counted), len(self.record.reads)) > count
 
-    def _run(self, work: Callable[[httpx.Client, Server, str], None], number: int) -> None:
+    def _run(self, work: Callable[[httpx.Client, Machine, str], None], number: int) -> None:
         rng = random.Random(f"{self._seed}/{number}")
         with httpx.Client(timeout=self._limit_s, **PLAIN) as client:
             turn = 0
@@ -102,15 +103,15 @@ class Load:
                     self._stop.wait(0.02)  # refused, or no answer: both are to be expected of a server that is killed
                 self._stop.wait(self._pause_s)
 
-    def _write(self, client: httpx.Client, server: Server, name: str) -> None:
+    def _write(self, client: httpx.Client, server: Machine, name: str) -> None:
         self._register(client, server, f"w-{name}", {})
 
-    def _count(self, client: httpx.Client, server: Server, name: str) -> None:
+    def _count(self, client: httpx.Client, server: Machine, name: str) -> None:
         start = time.monotonic()
         if self._register(client, server, COUNTER, {"value": name}):
             self.record.counted.append(Seen(start, time.monotonic(), name, f"write by {server.name}"))
 
-    def _register(self, client: httpx.Client, server: Server, node: str, meta: Mapping[str, str]) -> bool:
+    def _register(self, client: httpx.Client, server: Machine, node: str, meta: Mapping[str, str]) -> bool:
         what = meta.get("value", node)
         self.record.failed.append(what)
         body = {"Node": node, "Address": "127.0.0.1", "NodeMeta": meta}
@@ -123,15 +124,15 @@ class Load:
         self.record.acknowledged.append(what)
         return True
 
-    def _read(self, client: httpx.Client, server: Server, name: str) -> None:
+    def _read(self, client: httpx.Client, server: Machine, name: str) -> None:
         self._read_counter(client, server, MODES[int(name.rpartition("-")[2]) % len(MODES)])
 
-    def _read_often(self, client: httpx.Client, server: Server, name: str) -> None:
+    def _read_often(self, client: httpx.Client, server: Machine, name: str) -> None:
         until = time.monotonic() + OFTEN_S
         while time.monotonic() < until and not self._stop.wait(0.005):
             self._read_counter(client, server, "")
 
-    def _read_counter(self, client: httpx.Client, server: Server, mode: str) -> None:
+    def _read_counter(self, client: httpx.Client, server: Machine, mode: str) -> None:
         start = time.monotonic()
         answer = client.get(f"http://{server.http}/v1/catalog/node/{COUNTER}{mode}")
         if answer.status_code == 200 and answer.json() is not None:

@@ -18,6 +18,7 @@ import pytest
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
+from ..harness.defaults import STABLE_LEADER
 from ..harness.http import Api
 from ..harness.program import Program, this_rostra
 from ..harness.running import Running
@@ -46,7 +47,7 @@ def server(folder: Path, before: list[str]) -> Iterator[tuple[Running, Api]]:
     flags = [*ports.flags("http", "server", "serf_lan"), "-dns-port=-1", "-grpc-port=-1", "-serf-wan-port=-1"]
     command = ["agent", "-server", "-bootstrap", f"-data-dir={folder / 'disk' / 'data'}", f"-bind={HOST}", f"-client={HOST}", *flags]
     (folder / "disk").mkdir()
-    running = Running(program, folder, [*command, "-hcl=performance { raft_multiplier = 1 }"])
+    running = Running(program, folder, [*command, STABLE_LEADER])
     api = Api(f"{HOST}:{ports.http}")
     try:
         eventually(lambda: api.get("/v1/status/leader", within_s=1.0).json(), 40, "a leader")

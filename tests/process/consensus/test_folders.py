@@ -15,9 +15,9 @@ import pytest
 
 from rostra.common.role_clients.consensus import ConsensusClient, RaftMember
 from rostra.common.rpc.channels import connect
+from tests.process.harness.defaults import QUICK_PROMOTION
+from tests.process.harness.machines import Machine, Site, servers_in, started
 from tests.support.waiting import eventually
-
-from .servers import Server, Servers, started
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -25,25 +25,23 @@ COPY_HOST = "127.0.0.179"
 
 
 @pytest.fixture(scope="module")
-def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
+def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     """Three that have agreed on a leader."""
-    with started(
-        Servers(tmp_path_factory.mktemp("servers"), 3, ['-hcl=autopilot { server_stabilization_time = "1s" }'], first_host=171)
-    ) as found:
+    with started(servers_in(tmp_path_factory.mktemp("servers"), 3, [QUICK_PROMOTION], first_host=171)) as found:
         yield found
 
 
 @pytest.fixture
-def original(servers: Servers) -> Server:
+def original(servers: Site) -> Machine:
     """A follower."""
     leader = servers.wait_for_leader()
-    return next(server for server in servers.all if server is not leader)
+    return next(server for server in servers.machines if server is not leader)
 
 
 @contextmanager
-def running_copy(original: Server, name: str, servers: Servers, folder: Path) -> Iterator[Server]:
+def running_copy(original: Machine, name: str, servers: Site, folder: Path) -> Iterator[Machine]:
     """Of what the original had on disk at one moment, under another address."""
-    copy = Server(folder, name, COPY_HOST, original.ports, [server.host for server in servers.all], 3, servers.flags)
+    copy = Machine(servers, name, COPY_HOST, folder, [*original.flags, f"-retry-join={original.lan}"])
     original.kill()
     shutil.copytree(original.data, copy.data, ignore=shutil.ignore_patterns("*.sock"))
     original.start()
@@ -52,15 +50,15 @@ def running_copy(original: Server, name: str, servers: Servers, folder: Path) ->
     try:
         yield copy
     finally:
-        copy.running().kill()
+        copy.process.kill()
         copy.api.close()
 
 
-def raft_addresses(server: Server) -> set[str]:
+def raft_addresses(server: Machine) -> set[str]:
     return {member["Address"] for member in server.api.get("/v1/operator/raft/configuration").json()["Servers"]}
 
 
-def test_a_copy_under_another_name_is_followed_by_nobody_and_ends_by_itself(servers: Servers, original: Server, tmp_path: Path) -> None:
+def test_a_copy_under_another_name_is_followed_by_nobody_and_ends_by_itself(servers: Site, original: Machine, tmp_path: Path) -> None:
     addresses = raft_addresses(original)
     with running_copy(original, "copied", servers, tmp_path / "copied") as copy:
         eventually(lambda: any(each["Name"] == "copied" for each in original.api.get("/v1/agent/members").json()), 30, "it is in the pool")
@@ -69,16 +67,16 @@ def test_a_copy_under_another_name_is_followed_by_nobody_and_ends_by_itself(serv
             servers.wait_for_leader().api.register("meanwhile", "127.0.0.1")
             assert raft_addresses(original) == addresses
         assert not copy.is_up, "the copy goes on"
-        assert copy.running().wait() != 0
-        assert f"server {original.name} at" in copy.running().output
-        assert "has the ID of this node" in copy.running().output
-        assert "entering leader state" not in copy.running().output
+        assert copy.process.wait() != 0
+        assert f"server {original.name} at" in copy.process.output
+        assert "has the ID of this node" in copy.process.output
+        assert "entering leader state" not in copy.process.output
 
 
-def test_a_copy_under_the_same_name_is_followed_by_nobody(servers: Servers, original: Server, tmp_path: Path) -> None:
+def test_a_copy_under_the_same_name_is_followed_by_nobody(servers: Site, original: Machine, tmp_path: Path) -> None:
     addresses = raft_addresses(original)
     with running_copy(original, original.name, servers, tmp_path / "copied") as copy:
-        eventually(lambda: "two processes use one name" in servers.output(), 30, "the servers say that there are two")
+        eventually(lambda: "two processes use one name" in servers.output, 30, "the servers say that there are two")
         for _ in range(50):
             servers.wait_for_leader().api.register("meanwhile", "127.0.0.1")
         assert raft_addresses(original) == addresses
@@ -86,7 +84,7 @@ def test_a_copy_under_the_same_name_is_followed_by_nobody(servers: Servers, orig
             assert copy.leader() == ""
 
 
-def raft_members(server: Server) -> list[RaftMember]:
+def raft_members(server: Machine) -> list[RaftMember]:
     """As the server has them, with their stores."""
 
     async def ask() -> list[RaftMember]:
@@ -96,7 +94,7 @@ def raft_members(server: Server) -> list[RaftMember]:
     return asyncio.run(ask())
 
 
-def test_a_server_whose_log_is_gone_is_a_new_member_and_the_old_one_is_removed(servers: Servers, original: Server) -> None:
+def test_a_server_whose_log_is_gone_is_a_new_member_and_the_old_one_is_removed(servers: Site, original: Machine) -> None:
     leader = servers.wait_for_leader()
     leader.api.register("before", "127.0.0.1")
     node_id = original.api.get("/v1/agent/self").json()["Config"]["NodeID"]
@@ -115,9 +113,9 @@ def test_a_server_whose_log_is_gone_is_a_new_member_and_the_old_one_is_removed(s
     eventually(lambda: "before" in {node["Node"] for node in original.api.get("/v1/catalog/nodes?stale").json()}, 30)
 
 
-def test_a_server_that_loses_its_log_again_before_it_votes_is_taken_in(servers: Servers, original: Server) -> None:
+def test_a_server_that_loses_its_log_again_before_it_votes_is_taken_in(servers: Site, original: Machine) -> None:
     leader = servers.wait_for_leader()
-    other = next(server for server in servers.all if server not in (leader, original))
+    other = next(server for server in servers.machines if server not in (leader, original))
     node_id, other_id = (each.api.get("/v1/agent/self").json()["Config"]["NodeID"] for each in (original, other))
 
     def stores() -> dict[str, bool]:

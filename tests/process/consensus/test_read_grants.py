@@ -7,9 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness.machines import servers_in, started
 from tests.support.waiting import eventually
-
-from .servers import Servers, started
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 
@@ -18,10 +17,10 @@ READERS = 4
 
 
 def test_a_follower_with_many_reads_answers_them_itself_and_misses_no_write(tmp_path: Path) -> None:
-    servers = Servers(tmp_path, 3, first_host=191)
+    servers = servers_in(tmp_path, 3, first_host=191)
     with started(servers), ThreadPoolExecutor(READERS) as readers:
         leader = servers.wait_for_leader()
-        follower = next(server for server in servers.all if server is not leader)
+        follower = next(server for server in servers.machines if server is not leader)
 
         def has_grant() -> bool:
             list(readers.map(follower.api.get, [KEY] * 100))

@@ -14,31 +14,31 @@ from rostra.v1 import catalog_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from tests.support.waiting import eventually
 
+from ..harness.machines import Machine, Site, servers_in, started
 from ..harness.program import prepared_rostra
 from . import newer
-from .servers import Server, Servers, started
 from .upgrades import assert_same_states, nodes, propose, roll
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
 
 @pytest.fixture
-def servers(tmp_path: Path) -> Iterator[Servers]:
-    with started(Servers(tmp_path, 3, first_host=71)) as found:
+def servers(tmp_path: Path) -> Iterator[Site]:
+    with started(servers_in(tmp_path, 3, first_host=71)) as found:
         yield found
 
 
-def refusal(server: Server, level: int = newer.LEVEL) -> RostraError | None:
+def refusal(server: Machine, level: int = newer.LEVEL) -> RostraError | None:
     error = propose(server, newer.note("too-early"), level).error
     return error if isinstance(error, Unsupported) else None
 
 
-def registered(server: Server, node: catalog_pb2.Node, code: grpc.StatusCode = grpc.StatusCode.OK) -> None:
+def registered(server: Machine, node: catalog_pb2.Node, code: grpc.StatusCode = grpc.StatusCode.OK) -> None:
     """Registers by gRPC, which passes on fields that the caller's contract does not know, until it ends in that way."""
     eventually(lambda: _register(server, node) is code, 20, f"registration of {node.name}: {code}")
 
 
-def _register(server: Server, node: catalog_pb2.Node) -> grpc.StatusCode:
+def _register(server: Machine, node: catalog_pb2.Node) -> grpc.StatusCode:
     request = catalog_pb2.RegisterRequest(registration=catalog_pb2.Registration(node=node))
     with grpc.insecure_channel(f"{server.host}:{server.ports.grpc}") as channel:
         try:
@@ -48,9 +48,9 @@ def _register(server: Server, node: catalog_pb2.Node) -> grpc.StatusCode:
     return grpc.StatusCode.OK
 
 
-def test_rolled_in_and_back_before_the_first_use_and_not_after(servers: Servers, tmp_path: Path) -> None:
+def test_rolled_in_and_back_before_the_first_use_and_not_after(servers: Site, tmp_path: Path) -> None:
     old, new = prepared_rostra(), newer.build(tmp_path / "newer")
-    first, second, third = servers.all
+    first, second, third = servers.machines
     first.api.register("old-command", "127.0.0.1")
 
     for server in (first, second):
@@ -74,7 +74,7 @@ def test_rolled_in_and_back_before_the_first_use_and_not_after(servers: Servers,
         return result.error is None
 
     eventually(used, 20, "used once every server understands it")
-    for server in servers.all:
+    for server in servers.machines:
         eventually(lambda server=server: nodes(server) >= {name, "old-command", "by-the-old-build"}, 20)
 
     registered(first, newer.coloured("with", "red"))
@@ -83,22 +83,21 @@ def test_rolled_in_and_back_before_the_first_use_and_not_after(servers: Servers,
     third.kill()
     third.program = old
     third.start()
-    assert third.running().wait(30) != 0
-    assert f"has used commands of level {newer.LEVEL}" in third.running().output
+    assert third.process.wait(30) != 0
+    assert f"has used commands of level {newer.LEVEL}" in third.process.output
     third.program = new
     third.start()
     servers.wait_for_leader()
     eventually(lambda: name in nodes(third), 20)
 
 
-def test_a_majority_is_enough_for_the_first_key_after_a_power_cut(servers: Servers) -> None:
-    servers.all[0].api.register("before", "127.0.0.1")
+def test_a_majority_is_enough_for_the_first_key_after_a_power_cut(servers: Site) -> None:
+    servers.machines[0].api.register("before", "127.0.0.1")
     leader = servers.wait_for_leader()
-    for server in servers.all:
+    for server in servers.machines:
         server.kill()
-    for server in servers.all:
+    for server in servers.machines:
         if server is not leader:
             server.start()
-    leader.process = None  # it stays off
     answer = servers.wait_for_leader().api.put("/v1/kv/a", "first")
     assert (answer.status_code, answer.json()) == (200, True)

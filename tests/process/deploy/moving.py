@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..harness.deployment import FAST
+from ..harness.defaults import STABLE_LEADER
 from ..harness.http import Api
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
@@ -28,7 +28,7 @@ class Server:
         self.host = host
         self.ports = ports
         self._folder = folder
-        self._flags = [*flags, f"-node={name}", f"-data-dir={folder / 'data'}", *FAST, "-retry-interval=1s", "-serf-wan-port=-1"]
+        self._flags = [*flags, f"-node={name}", f"-data-dir={folder / 'data'}", STABLE_LEADER, "-retry-interval=1s", "-serf-wan-port=-1"]
         if not is_client:
             self._flags.append("-server")
         self.api = Api(f"{host}:{ports.http}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 
-from ..cluster.fleet import Node
+from ..harness.fleet import Node
 from ..harness.program import Program
 
 SOON_S = 60.0

@@ -10,7 +10,7 @@ from rostra.common.backup.archive import ArchiveReader
 from tests.support.waiting import eventually
 
 from ...unit.common.backup.consul_files import consuls_file, key
-from ..cluster.fleet import AGENTS, Fleet
+from ..harness.fleet import AGENTS, Fleet
 from ..harness.program import prepared_rostra
 from .previous import NoHistory, prepared_version, second_version
 

@@ -16,8 +16,8 @@ from rostra.v1.registration_pb2 import RegisterProgramRequest
 from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
 from tests.support.waiting import eventually
 
-from ..consensus.servers import Server, Servers, started
 from ..consensus.upgrades import assert_same_states, nodes, propose, roll
+from ..harness.machines import Machine, servers_in, started
 from ..harness.program import prepared_rostra
 from .previous import NoHistory, first_version, program_of
 
@@ -33,7 +33,7 @@ PROGRAM = RegisterProgramRequest(
 )
 
 
-def register_program(server: Server) -> grpc.StatusCode:
+def register_program(server: Machine) -> grpc.StatusCode:
     with grpc.insecure_channel(f"{server.host}:{server.ports.grpc}") as channel:
         try:
             next(RegistrationServiceStub(channel).RegisterProgram(iter([PROGRAM]), timeout=10))
@@ -48,22 +48,22 @@ def test_the_first_key_waits_for_the_last_old_server(tmp_path: Path) -> None:
     except NoHistory as reason:
         pytest.skip(str(reason))
     command = command_to_proto(KeyOperation(KeyVerb.SET, b"first", b"key"), b"1")
-    servers = Servers(tmp_path, 3, first_host=75)
-    for server in servers.all:
+    servers = servers_in(tmp_path, 3, first_host=75)
+    for server in servers.machines:
         server.program = old
     with started(servers):
-        servers.all[0].api.register("by-the-old-version", "127.0.0.1")
-        for server in servers.all[:2]:
+        servers.machines[0].api.register("by-the-old-version", "127.0.0.1")
+        for server in servers.machines[:2]:
             roll(servers, server, prepared_rostra())
 
         def put() -> str:
-            error = propose(servers.all[0], command.SerializeToString(), level_of(command)).error
+            error = propose(servers.machines[0], command.SerializeToString(), level_of(command)).error
             return str(error) if isinstance(error, Unsupported) else "accepted" if error is None else ""
 
         assert "understands level 1" in eventually(put, 20, "an answer about the level")
-        eventually(lambda: register_program(servers.all[0]) is grpc.StatusCode.UNIMPLEMENTED, 20, "the program is refused")
-        assert "program" not in nodes(servers.all[0])
-        roll(servers, servers.all[2], prepared_rostra())
+        eventually(lambda: register_program(servers.machines[0]) is grpc.StatusCode.UNIMPLEMENTED, 20, "the program is refused")
+        assert "program" not in nodes(servers.machines[0])
+        roll(servers, servers.machines[2], prepared_rostra())
         eventually(lambda: put() == "accepted", 30, "the first key is accepted")
-        eventually(lambda: register_program(servers.all[0]) is grpc.StatusCode.OK, 20, "the first program is accepted")
+        eventually(lambda: register_program(servers.machines[0]) is grpc.StatusCode.OK, 20, "the first program is accepted")
         assert b"first" in assert_same_states(servers, "program")

@@ -11,9 +11,9 @@ import pytest
 
 from rostra.v1 import catalog_pb2 as catalog
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+from tests.process.harness.fleet import AGENTS, Fleet
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, CALM, Fleet
 from ..long_lists import LIMIT_S, add_instances, check_long_lists, wide_node
 from .previous import SHARED, NoHistory, fourth_version, prepared_version
 
@@ -28,8 +28,8 @@ def nodes(tmp_path_factory):
     except NoHistory as error:
         pytest.skip(str(error))
     folder = tmp_path_factory.mktemp("lists")
-    new = Fleet(folder, AGENTS, block=226, servers=1, datacenter="new", flags=[CALM])
-    old = Fleet(folder, AGENTS, block=227, servers=1, datacenter="old", flags=[CALM])
+    new = Fleet(folder, AGENTS, block=226, servers=1, datacenter="new")
+    old = Fleet(folder, AGENTS, block=227, servers=1, datacenter="old")
     new.add_client("old-client").program = old.servers[0].program = released
     old.add_client("new-client")
     with new.running(), old.running():

@@ -10,9 +10,9 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..consensus.servers import Server, Servers, started
 from ..consensus.upgrades import roll
 from ..harness.http import index_of
+from ..harness.machines import Machine, servers_in, started
 from ..harness.program import prepared_rostra
 from .previous import NoHistory, prepared_version, second_version
 
@@ -22,17 +22,17 @@ MESH = {"Kind": "connect-proxy", "Proxy": {"DestinationServiceName": "db"}, "Con
 EMPTY = {"Proxy": {"MeshGateway": {}, "Upstreams": [], "Mode": ""}, "Connect": {"Native": False}, "Locality": {}, "Ports": []}
 
 
-def register(server: Server, name: str, fields: dict[str, Any]) -> int:
+def register(server: Machine, name: str, fields: dict[str, Any]) -> int:
     body = {"Node": "far", "Address": "192.0.2.1", "Service": {"Service": name, **fields}}
     return server.api.put("/v1/catalog/register", body, within_s=10).status_code
 
 
-def destination(server: Server, name: str) -> str:
+def destination(server: Machine, name: str) -> str:
     (found,) = eventually(lambda: (answer := server.api.get(f"/v1/catalog/service/{name}")).is_success and answer.json(), 20, name)
     return str(found["ServiceProxy"].get("DestinationServiceName", ""))
 
 
-def author(server: Server, name: str) -> str:
+def author(server: Machine, name: str) -> str:
     rows = eventually(lambda: server.api.get(f"/v1/console/changes?service={name}").json()["rows"], 20, f"the change of {name}")
     return str(rows[0]["by"]["kind"])
 
@@ -42,15 +42,15 @@ def test_newer_fields_wait_for_the_last_old_server(tmp_path: Path) -> None:
         old = prepared_version(second_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
-    servers = Servers(tmp_path, 3, first_host=78)
-    first, _, last = servers.all
+    servers = servers_in(tmp_path, 3, first_host=78)
+    first, _, last = servers.machines
     last.program = old
     with started(servers):
         for leader in (first, last):
             path = f"/v1/operator/raft/transfer-leader?id={leader.api.get('/v1/agent/self').json()['Config']['NodeID']}"
             eventually(lambda leader=leader, path=path: first.leader().startswith(leader.host) or not first.api.ask("POST", path), 30)
             eventually(lambda leader=leader: register(first, leader.name, MESH) == 200, 20, "a proxy is registered")
-            assert [destination(server, leader.name) for server in servers.all] == [""] * 3
+            assert [destination(server, leader.name) for server in servers.machines] == [""] * 3
             assert register(first, "many", {"Ports": [{"Name": "a", "Port": 1}]}) == 501
         assert first.api.put("/v1/agent/service/register", {"Name": "own", **MESH}).status_code == 200
         assert destination(last, "own") == ""
@@ -74,5 +74,5 @@ def test_newer_fields_wait_for_the_last_old_server(tmp_path: Path) -> None:
         last.kill()
         last.program = old
         last.start()
-        assert last.running().wait(30) != 0
-        assert "has used commands of level 3" in last.running().output
+        assert last.process.wait(30) != 0
+        assert "has used commands of level 3" in last.process.output

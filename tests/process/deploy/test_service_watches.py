@@ -7,9 +7,9 @@ import pytest
 
 from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInstancesRequest
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+from tests.process.harness.fleet import AGENTS, Fleet
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, CALM, Fleet
 from ..long_lists import LIMIT_S
 from .previous import NoHistory, last_version, prepared_version
 
@@ -24,8 +24,8 @@ def nodes(tmp_path_factory):
     except NoHistory as error:
         pytest.skip(str(error))
     directory = tmp_path_factory.mktemp("watches")
-    new = Fleet(directory, AGENTS, block=228, servers=1, datacenter="new", flags=[CALM, "-hcl=translate_wan_addrs = true"])
-    old = Fleet(directory, AGENTS, block=229, servers=1, datacenter="old", flags=[CALM])
+    new = Fleet(directory, AGENTS, block=228, servers=1, datacenter="new", flags=["-hcl=translate_wan_addrs = true"])
+    old = Fleet(directory, AGENTS, block=229, servers=1, datacenter="old")
     new.add_client("old-client").program = old.servers[0].program = released
     old.add_client("new-client")
     with new.running(), old.running():

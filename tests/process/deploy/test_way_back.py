@@ -9,7 +9,7 @@ import pytest
 from tests.support.waiting import eventually
 
 from ...unit.common.backup.consul_files import consuls_file, key
-from ..cluster.fleet import AGENTS, Fleet, Node
+from ..harness.fleet import AGENTS, Fleet, Node
 from ..harness.program import prepared_rostra
 from .previous import NoHistory, fifth_version, fourth_version, last_version, prepared_version, third_version
 from .replacing import SOON_S, replace

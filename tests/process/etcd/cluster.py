@@ -7,10 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from ..consensus import servers
-from ..consensus.servers import Servers
-from ..harness import etcd
+from ..harness import etcd, machines
 from ..harness.etcd import Etcd
+from ..harness.machines import Site, servers_in
 
 NETWORK: Final = "127.39.1"
 PREFIX: Final = "/rostra/dc1/"
@@ -20,21 +19,21 @@ LONG_LEASES: Final = ("--election-timeout=4000",)
 It must stay well below ``DUPLICATE_S``, the time that a restarted server waits for its former lease to expire."""
 
 
-def on_etcd(folder: Path, cluster: Etcd, flags: Sequence[str] = (), count: int = 3) -> Servers:
+def on_etcd(folder: Path, cluster: Etcd, flags: Sequence[str] = (), count: int = 3) -> Site:
     """Each server begins at another member. The user is ready for the day when etcd wants one."""
     password = folder / "password"
     password.write_text(USER[1])
     block = f'-hcl=etcd {{ user = "{USER[0]}" password_file = "{password}" }}'
-    found = Servers(folder, count, ["-consensus-engine=etcd", block, *flags], first_host=1, network=NETWORK)
-    for number, server in enumerate(found.all):
+    found = servers_in(folder, count, ["-consensus-engine=etcd", block, *flags], first_host=1, network=NETWORK)
+    for number, server in enumerate(found.machines):
         start = number % len(cluster.endpoints)
-        server.command += [f"-etcd-endpoint={endpoint}" for endpoint in (*cluster.endpoints[start:], *cluster.endpoints[:start])]
+        server.flags += [f"-etcd-endpoint={endpoint}" for endpoint in (*cluster.endpoints[start:], *cluster.endpoints[:start])]
     return found
 
 
 @contextmanager
-def both(folder: Path, flags: Sequence[str] = (), quota_bytes: int = 0) -> Iterator[tuple[Etcd, Servers]]:
+def both(folder: Path, flags: Sequence[str] = (), quota_bytes: int = 0) -> Iterator[tuple[Etcd, Site]]:
     """Both run until the end."""
-    with etcd.started(Etcd(folder, quota_bytes=quota_bytes)) as cluster, servers.started(on_etcd(folder, cluster, flags)) as rostra:
-        rostra.wait_for_voters(len(rostra.all))
+    with etcd.started(Etcd(folder, quota_bytes=quota_bytes)) as cluster, machines.started(on_etcd(folder, cluster, flags)) as rostra:
+        rostra.wait_for_voters(len(rostra.machines))
         yield cluster, rostra

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from tests.support.waiting import eventually
 
-from ..consensus.servers import Servers
 from ..harness.etcd import Etcd
+from ..harness.machines import Site
 from .cluster import PREFIX, USER
 
 AWAY_S = 6.0
@@ -21,13 +21,13 @@ class Fault:
     """``happens`` returns when all is mended, with the name of the server that was its victim. ``writes_s`` and ``reads_s`` hold for the
     others, on a machine with cores to spare."""
 
-    happens: Callable[[Etcd, Servers], str]
+    happens: Callable[[Etcd, Site], str]
     writes_s: float
     reads_s: float
     is_quick: bool = True
 
 
-def hang_one_member(etcd: Etcd, servers: Servers) -> str:
+def hang_one_member(etcd: Etcd, servers: Site) -> str:
     """At the beginning each server uses another member."""
     leader = etcd.wait_for_leader()
     member = next(each for each in etcd.members if each is not leader)
@@ -37,14 +37,14 @@ def hang_one_member(etcd: Etcd, servers: Servers) -> str:
     return ""
 
 
-def kill_leader_of_etcd(etcd: Etcd, servers: Servers) -> str:
+def kill_leader_of_etcd(etcd: Etcd, servers: Site) -> str:
     etcd.wait_for_leader().kill()
     etcd.wait_until_healthy()
     etcd.start()
     return ""
 
 
-def lose_majority_of_etcd(etcd: Etcd, servers: Servers) -> str:
+def lose_majority_of_etcd(etcd: Etcd, servers: Site) -> str:
     gone = etcd.members[:2]
     for member in gone:
         member.kill()
@@ -55,14 +55,14 @@ def lose_majority_of_etcd(etcd: Etcd, servers: Servers) -> str:
     return ""
 
 
-def kill_our_leader(etcd: Etcd, servers: Servers) -> str:
+def kill_our_leader(etcd: Etcd, servers: Site) -> str:
     leader = servers.wait_for_leader()
     leader.kill()
     leader.start()
     return leader.name
 
 
-def hang_our_leader(etcd: Etcd, servers: Servers) -> str:
+def hang_our_leader(etcd: Etcd, servers: Site) -> str:
     leader = servers.wait_for_leader()
     leader.pause()
     time.sleep(AWAY_S)
@@ -70,7 +70,7 @@ def hang_our_leader(etcd: Etcd, servers: Servers) -> str:
     return leader.name
 
 
-def compact(etcd: Etcd, servers: Servers) -> str:
+def compact(etcd: Etcd, servers: Site) -> str:
     def attempt() -> bool:
         etcd.compact()
         return True
@@ -79,7 +79,7 @@ def compact(etcd: Etcd, servers: Servers) -> str:
     return ""
 
 
-def revoke_leases(etcd: Etcd, servers: Servers) -> str:
+def revoke_leases(etcd: Etcd, servers: Site) -> str:
     for lease in etcd.leases():
         try:
             etcd.ctl("lease", "revoke", lease)
@@ -89,13 +89,13 @@ def revoke_leases(etcd: Etcd, servers: Servers) -> str:
     return ""
 
 
-def fill_database(etcd: Etcd, servers: Servers) -> str:
+def fill_database(etcd: Etcd, servers: Site) -> str:
     etcd.fill()
     etcd.make_space()
     return ""
 
 
-def switch_auth_on(etcd: Etcd, servers: Servers) -> str:
+def switch_auth_on(etcd: Etcd, servers: Site) -> str:
     etcd.switch_auth_on(PREFIX, *USER)
     return ""
 

@@ -7,17 +7,17 @@ import httpx
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..consensus.servers import Server
 from ..harness.http import PLAIN
+from ..harness.machines import Machine
 
 VALUE_BYTES = 200_000
 
 
-def put(server: Server, key: str, value: bytes = b"") -> str:
+def put(server: Machine, key: str, value: bytes = b"") -> str:
     return httpx.put(f"http://{server.http}/v1/kv/{key}", content=value, timeout=stretched(15.0), **PLAIN).text.strip()
 
 
-def store(server: Server, key: str, value: bytes = b"") -> None:
+def store(server: Machine, key: str, value: bytes = b"") -> None:
     """Bears the time in which a loaded machine keeps etcd from answering."""
 
     def attempt() -> bool:
@@ -27,5 +27,5 @@ def store(server: Server, key: str, value: bytes = b"") -> None:
     eventually(attempt, 20, f"{key} is written")
 
 
-def has(server: Server, key: str, value: bytes) -> None:
+def has(server: Machine, key: str, value: bytes) -> None:
     eventually(lambda: server.api.get(f"/v1/kv/{key}?raw").content == value, 20, f"{server.name} has {key}")

@@ -12,8 +12,8 @@ from rostra.consensus.etcd.follow import RESTORED_S
 from tests.support.sizes import sized
 from tests.support.waiting import Stopwatch, eventually
 
-from ..consensus.servers import Server, started
 from ..harness import etcd as harness
+from ..harness.machines import Machine, started
 from .cluster import PREFIX, USER, both, on_etcd
 from .keys import store
 
@@ -22,12 +22,12 @@ pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl", "etcdu
 STOPS = "etcd no longer has entry"
 
 
-def nodes(server: Server) -> set[str]:
+def nodes(server: Machine) -> set[str]:
     answer = server.api.get("/v1/catalog/nodes?stale")
     return {node["Node"] for node in answer.json()}
 
 
-def register(server: Server, name: str) -> int:
+def register(server: Machine, name: str) -> int:
     return server.api.put("/v1/catalog/register", {"Node": name, "Address": "10.0.0.1"}).status_code
 
 
@@ -38,20 +38,20 @@ def test_servers_wait_for_a_decision_and_then_begin_anew_from_the_backup(tmp_pat
         assert register(first, "before") == 200
         etcd.save(tmp_path / "backup")
         assert register(first, "after") == 200
-        eventually(lambda: all("after" in nodes(server) for server in servers.all), 20, "every server is ahead of the backup")
+        eventually(lambda: all("after" in nodes(server) for server in servers.machines), 20, "every server is ahead of the backup")
         etcd.restore(tmp_path / "backup")
-        for server in servers.all:
-            eventually(lambda server=server: "restored from an older backup" in server.running().output, 20, "the log says what happened")
+        for server in servers.machines:
+            eventually(lambda server=server: "restored from an older backup" in server.process.output, 20, "the log says what happened")
         assert register(first, "lost") == 500
         etcd.ctl("del", f"{PREFIX}cluster")
-        for server in servers.all:
+        for server in servers.machines:
             eventually(lambda server=server: register(server, f"by-{server.name}") == 200, 30, "writes go on")
         expected = {"before", *(f"by-{name}" for name in ("s1", "s2", "s3")), "s1", "s2", "s3"}
-        for server in servers.all:
+        for server in servers.machines:
             eventually(lambda server=server: nodes(server) == expected, 10, "every catalog has what the backup had")
 
 
-def keys(server: Server, prefix: str) -> set[str] | None:
+def keys(server: Machine, prefix: str) -> set[str] | None:
     """None if the server does not serve."""
     answer = server.api.get(f"/v1/kv/{prefix}?keys&consistent", within_s=10)
     return None if answer.status_code == 500 else set(answer.json() if answer.status_code == 200 else ())
@@ -69,8 +69,8 @@ def test_no_two_serving_servers_differ_after_a_restore_and_the_restart_of_one(tm
         for number in range(sized(2, full=30)):
             servers.wait_for_voters(2)
             restarted = servers.wait_for_leader()
-            (waiting,) = (server for server in servers.all if server is not restarted)
-            stops = waiting.running().output.count(STOPS)
+            (waiting,) = (server for server in servers.machines if server is not restarted)
+            stops = waiting.process.output.count(STOPS)
             prefix, backup = f"{number}/", tmp_path / f"backup-{number}"
             store(waiting, f"{prefix}kept")
             etcd.save(backup)
@@ -80,11 +80,11 @@ def test_no_two_serving_servers_differ_after_a_restore_and_the_restart_of_one(tm
             restarted.kill()
             etcd.restore(backup)
             restarted.start()
-            eventually(lambda waiting=waiting, stops=stops: waiting.running().output.count(STOPS) > stops, 30, "the other one stops")
+            eventually(lambda waiting=waiting, stops=stops: waiting.process.output.count(STOPS) > stops, 30, "the other one stops")
             list(writers.map(partial(store, restarted), new))
             expected, watch = new | {f"{prefix}kept"}, Stopwatch()
             while watch.elapsed_s < 2 * RESTORED_S:  # it looks at etcd again
                 assert keys(waiting, prefix) in (None, expected), f"round {number}"
             etcd.ctl("del", f"{PREFIX}cluster")
-            for server in servers.all:
+            for server in servers.machines:
                 eventually(lambda server=server, prefix=prefix, expected=expected: keys(server, prefix) == expected, 30, "both are equal")

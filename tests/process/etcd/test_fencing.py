@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from ..admission.fenced_store import Store
-from ..admission.machines import site_in
 from ..admission.secrets import init, token_in
 from ..harness.etcd import Etcd, started
+from ..harness.machines import site_in
 from .cluster import PREFIX
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl")]

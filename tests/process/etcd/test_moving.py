@@ -14,10 +14,10 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..consensus.servers import Server, Servers, started
 from ..harness import etcd
 from ..harness.etcd import Etcd
 from ..harness.http import PLAIN, index_of
+from ..harness.machines import Machine, Site, servers_in, started
 from .cluster import NETWORK
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl")]
@@ -30,7 +30,7 @@ PATHS = ("/v1/kv/app/config", "/v1/health/service/print", "/v1/catalog/nodes", "
 class Watcher:
     """Blocking queries on one server, one after the other, as every client of Consul makes them."""
 
-    def __init__(self, server: Server, path: str) -> None:
+    def __init__(self, server: Machine, path: str) -> None:
         self.url = f"http://{server.http}{path}"
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
@@ -56,14 +56,14 @@ class Watcher:
                 self._stop.wait(0.05)
 
 
-def rostra(server: Server, *arguments: str) -> str:
+def rostra(server: Machine, *arguments: str) -> str:
     """A command as an operator types it."""
-    done = server.program.run(server.folder, *arguments, env={"CONSUL_HTTP_ADDR": server.http, "CONSUL_HTTP_TOKEN": ROOT})
+    done = server.site.program.run(server.site.folder, *arguments, env={"CONSUL_HTTP_ADDR": server.http, "CONSUL_HTTP_TOKEN": ROOT})
     assert done.returncode == 0, done.stderr
     return done.stdout
 
 
-def fill(server: Server) -> dict[str, object]:
+def fill(server: Machine) -> dict[str, object]:
     """Something of every kind, which ``contents`` finds again."""
     api = server.api
     api.register("printer", "10.0.0.41", Service={"Service": "print", "Port": 631}, Check={"Name": "paper", "Status": "passing"})
@@ -74,7 +74,7 @@ def fill(server: Server) -> dict[str, object]:
     return contents(server)
 
 
-def contents(server: Server) -> dict[str, object]:
+def contents(server: Machine) -> dict[str, object]:
     api = server.api
     keys = [{name: key[name] for name in ("Key", "Value", "Session")} for key in api.get("/v1/kv/?recurse").json()]
     services = [(each["ServiceName"], each["Address"], each["ServicePort"]) for each in api.get("/v1/catalog/service/print").json()]
@@ -83,7 +83,7 @@ def contents(server: Server) -> dict[str, object]:
     return {"keys": keys, "services": services, "sessions": sessions, "tokens": tokens}
 
 
-def save(servers: Servers, file: Path) -> int:
+def save(servers: Site, file: Path) -> int:
     """Returns the index of the backup."""
     rostra(servers["s1"], "snapshot", "save", str(file))
     found = re.search(r"^Index +(\d+)$", rostra(servers["s1"], "snapshot", "inspect", str(file)), re.MULTILINE)
@@ -91,32 +91,34 @@ def save(servers: Servers, file: Path) -> int:
     return int(found[1])
 
 
-def change(servers: Servers, commands: Sequence[Sequence[str]]) -> None:
+def change(servers: Site, commands: Sequence[Sequence[str]]) -> None:
     """Stops every server, and starts them with other flags, the first one first."""
-    for server in servers.all:
+    for server in servers.machines:
         server.kill()
-    for server, flags in zip(servers.all, commands, strict=True):
-        server.command = [*(flag for flag in server.command if not flag.startswith("-bootstrap")), *flags]
+    for server, flags in zip(servers.machines, commands, strict=True):
+        server.flags = [*(flag for flag in server.flags if not flag.startswith("-bootstrap")), *flags]
         server.start()
         eventually(server.leader, 30, f"{server.name} knows a leader")
     servers.wait_for_leader()
     wait_for_the_token(servers)
 
 
-def wait_for_the_token(servers: Servers) -> None:
+def wait_for_the_token(servers: Site) -> None:
     """The first leader of a log stores the management token after its election."""
-    eventually(lambda: all(server.api.get("/v1/acl/token/self").is_success for server in servers.all), 30, "the management token works")
+    eventually(
+        lambda: all(server.api.get("/v1/acl/token/self").is_success for server in servers.machines), 30, "the management token works"
+    )
 
 
 def test_a_cluster_moves_from_raft_to_etcd_and_back_with_all_its_data(tmp_path: Path) -> None:
-    servers = Servers(tmp_path, 3, [ACCESS], first_host=11, network=NETWORK)
-    for server in servers.all:
+    servers = servers_in(tmp_path, 3, [ACCESS], first_host=11, network=NETWORK)
+    for server in servers.machines:
         server.api.act_for(ROOT)
     with etcd.started(Etcd(tmp_path)) as cluster, started(servers):
-        commands = [server.command for server in servers.all]
+        commands = [server.flags for server in servers.machines]
         wait_for_the_token(servers)
         data = fill(servers["s1"])
-        watchers = [Watcher(server, path) for server in servers.all for path in PATHS]
+        watchers = [Watcher(server, path) for server in servers.machines for path in PATHS]
         with ExitStack() as watching:
             for watcher in watchers:
                 watching.enter_context(watcher)
@@ -125,14 +127,14 @@ def test_a_cluster_moves_from_raft_to_etcd_and_back_with_all_its_data(tmp_path: 
             on_etcd = ["-consensus-engine=etcd", *(f"-etcd-endpoint={endpoint}" for endpoint in cluster.endpoints)]
             change(servers, [[*on_etcd, f"-hcl=etcd {{ first_index = {index + 1000} }}"]] * 3)
             rostra(servers["s1"], "snapshot", "restore", str(tmp_path / "raft.snap"))
-            assert [contents(server) for server in servers.all] == [data] * 3
+            assert [contents(server) for server in servers.machines] == [data] * 3
 
             index = save(servers, tmp_path / "etcd.snap")
-            for server, command in zip(servers.all, commands, strict=True):
-                server.command = command
+            for server, command in zip(servers.machines, commands, strict=True):
+                server.flags = command
             change(servers, [["-bootstrap-expect=1", f"-hcl=raft_first_index = {index + 1000}"], [], []])
             rostra(servers["s1"], "snapshot", "restore", str(tmp_path / "etcd.snap"))
-            assert [contents(server) for server in servers.all] == [data] * 3
+            assert [contents(server) for server in servers.machines] == [data] * 3
             servers.wait_for_voters(3)
             eventually(lambda: all(watcher.indexes[-1] > index for watcher in watchers), 30, "every watcher has seen the new log")
         for watcher in watchers:

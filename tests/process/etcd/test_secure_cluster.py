@@ -13,12 +13,14 @@ from typing import Any
 
 import pytest
 
+from tests.process.admission.shop import SERVICE
 from tests.support.waiting import Stopwatch, eventually
 
-from ..admission.hosts import SERVICE, SOON_S, Agent, Town, town_in
 from ..faults.subject import other_rostra
+from ..harness.defaults import SOON_S
 from ..harness.etcd import Etcd, Files, Member, started
 from ..harness.lan import reason_against
+from ..harness.machines import Machine, Site, site_on_lan
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
 from ..tls.pki import Pki
@@ -36,7 +38,7 @@ NOTICE_S = 30.0
 
 @dataclass
 class Scene:
-    town: Town
+    site: Site
     etcd: Etcd
     web_servers: dict[str, Running]
     lock_command: Running
@@ -48,64 +50,64 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
         pytest.skip(reason)
     program = other_rostra() or prepared_rostra()
     with ExitStack() as stack:
-        town = stack.enter_context(town_in(tmp_path, (*SERVERS, *CLIENTS)))
-        etcd = stack.enter_context(started(etcd_of(town)))
-        start_cluster(town, etcd, program)
+        site = stack.enter_context(site_on_lan(tmp_path, (*SERVERS, *CLIENTS)))
+        etcd = stack.enter_context(started(etcd_of(site)))
+        start_cluster(site, etcd, program)
         web_servers = {}
         for name in CLIENTS:
-            web_servers[name] = serve_web(town, town[name])
+            web_servers[name] = serve_web(site, site[name])
             stack.callback(web_servers[name].kill)
-        holder = town[CLIENTS[0]]
+        holder = site[CLIENTS[0]]
         eventually(lambda: "serfHealth" in holder.api.get(f"/v1/health/node/{holder.name}").text, SOON_S, "it can have a session")
-        variables = {**program.environment, "CONSUL_HTTP_ADDR": holder.api.address, "CONSUL_HTTP_TOKEN": town.token}
+        variables = {**program.environment, "CONSUL_HTTP_ADDR": holder.api.address, "CONSUL_HTTP_TOKEN": site.token}
         lock_command = Running(replace(program, environment=variables), tmp_path, ["lock", "shop", "echo held; exec sleep 1200"])
         stack.callback(lock_command.kill)
         lock_command.wait_for_line("held", SOON_S)
-        yield Scene(town, etcd, web_servers, lock_command)
+        yield Scene(site, etcd, web_servers, lock_command)
 
 
-def etcd_of(town: Town) -> Etcd:
+def etcd_of(site: Site) -> Etcd:
     """One member with mutual TLS, on the network that is never cut."""
-    pki = Pki(town.folder / "pki")
-    files = Files(pki.ca_file, *pki.make("server", f"-additional-ipaddress={town.lan.own_address}"))
-    etcd = Etcd(town.folder, 0, quota_bytes=QUOTA_BYTES, files=files)
-    etcd.members.append(Member(town.folder / "e1", "e1", town.lan.own_address, files))
+    pki = Pki(site.folder / "pki")
+    files = Files(pki.ca_file, *pki.make("server", f"-additional-ipaddress={site.lan.own_address}"))
+    etcd = Etcd(site.folder, 0, quota_bytes=QUOTA_BYTES, files=files)
+    etcd.members.append(Member(site.folder / "e1", "e1", site.lan.own_address, files))
     return etcd
 
 
-def start_cluster(town: Town, etcd: Etcd, program: Program) -> None:
-    secrets = town.folder / "secrets"
-    made = program.run(town.folder, "init", "-servers", ",".join(town[name].address for name in SERVERS), str(secrets))
+def start_cluster(site: Site, etcd: Etcd, program: Program) -> None:
+    secrets = site.folder / "secrets"
+    made = program.run(site.folder, "init", "-servers", ",".join(site[name].host for name in SERVERS), str(secrets))
     assert made.returncode == 0, made.stderr
-    (town.token,) = re.findall("CONSUL_HTTP_TOKEN=(.*)", (secrets / "admin.env").read_text())
+    (site.token,) = re.findall("CONSUL_HTTP_TOKEN=(.*)", (secrets / "admin.env").read_text())
     tls = f'-hcl=etcd {{ ca_file = "{etcd.files.ca}" cert_file = "{etcd.files.cert}" key_file = "{etcd.files.key}" }}'
     on_etcd = ("-bootstrap-expect=3", "-consensus-engine=etcd", f"-etcd-endpoint={etcd.endpoints[0]}", tls)
     for name in SERVERS:
-        town[name].start(f"-init-from={secrets / 'cluster.json'}", *on_etcd, program=program)
+        site[name].start(f"-init-from={secrets / 'cluster.json'}", *on_etcd, program=program)
     for name in CLIENTS:
-        town[name].start(f"-invite-file={secrets / 'invite'}", program=program)
-    for agent in town.agents.values():
+        site[name].start(f"-invite-file={secrets / 'invite'}", program=program)
+    for agent in site.machines:
         agent.serves()
 
 
-def serve_web(town: Town, agent: Agent) -> Running:
+def serve_web(site: Site, agent: Machine) -> Running:
     """Starts a web server on the agent's host, and registers it with its own token and an HTTP check."""
-    python = agent.host.program(Program([sys.executable]))
-    server = Running(python, town.folder, ["-m", "http.server", "--bind", agent.address, "80"])
+    python = site.lan.hosts[agent.name].program(Program([sys.executable]))
+    server = Running(python, site.folder, ["-m", "http.server", "--bind", agent.host, "80"])
     token = json.loads(agent.cli("acl", "token", "create", "-service-identity=shop", "-format=json"))["SecretID"]
-    definition = {"Name": "shop", "Port": 80, "Check": {"HTTP": f"http://{agent.address}/", "Interval": "1s"}}
+    definition = {"Name": "shop", "Port": 80, "Check": {"HTTP": f"http://{agent.host}/", "Interval": "1s"}}
     agent.api.ask("PUT", "/v1/agent/service/register", definition, headers={"X-Consul-Token": token}).raise_for_status()
     return server
 
 
 def test_a_cut_off_leader_harms_nobody_and_a_full_etcd_is_named(scene: Scene) -> None:
-    town = scene.town
-    agents = list(town.agents.values())
-    everywhere = instances_at(town, CLIENTS)
+    site = scene.site
+    agents = site.machines
+    everywhere = instances_at(site, CLIENTS)
     eventually(lambda: all(agent.dns.addresses(SERVICE) == everywhere and is_well(agent) for agent in agents), SOON_S, "all are well")
     session = lock_holder(agents[0])
 
-    cut_off_the_leader(town)
+    cut_off_the_leader(site)
     assert scene.lock_command.is_running, scene.lock_command.output
     eventually(lambda: all(map(is_well, agents)), 2 * SOON_S, "all are well again")
     assert lock_holder(agents[0]) == session
@@ -113,32 +115,32 @@ def test_a_cut_off_leader_harms_nobody_and_a_full_etcd_is_named(scene: Scene) ->
     fill_etcd_while_a_service_fails(scene)
 
 
-def cut_off_the_leader(town: Town) -> None:
+def cut_off_the_leader(site: Site) -> None:
     """The cut lasts until the others have failed that server, and until a session like that of the lock has expired."""
-    witness = town[CLIENTS[0]]
+    witness = site[CLIENTS[0]]
     address = witness.api.get("/v1/status/leader").json().partition(":")[0]
-    (leader,) = (name for name in SERVERS if town[name].address == address)
-    others = [name for name in town.agents if name != leader]
+    (leader,) = (name for name in SERVERS if site[name].host == address)
+    others = [name for name in site.lan.hosts if name != leader]
     unrenewed = witness.api.put("/v1/session/create", {"TTL": LOCK_TTL}).json()["ID"]
     wrong_answers = []
 
     def has_lasted() -> bool:
-        answers = {name: town[name].dns.addresses(SERVICE) for name in others}
-        wrong_answers.extend((name, found) for name, found in answers.items() if found != instances_at(town, CLIENTS))
+        answers = {name: site[name].dns.addresses(SERVICE) for name in others}
+        wrong_answers.extend((name, found) for name, found in answers.items() if found != instances_at(site, CLIENTS))
         critical = {check["Node"] for check in witness.api.get("/v1/health/state/critical").json()}
         wrong_answers.extend((name, "critical") for name in critical - {leader})
         return bool(wrong_answers) or (critical == {leader} and not witness.api.get(f"/v1/session/info/{unrenewed}").json())
 
-    town.lan.partition([leader], others)
+    site.lan.partition([leader], others)
     eventually(has_lasted, SOON_S, "the others have failed the old leader")
     assert wrong_answers == []
-    assert not is_well(town[leader])
-    town.lan.mend_all()
+    assert not is_well(site[leader])
+    site.lan.mend_all()
 
 
 def fill_etcd_while_a_service_fails(scene: Scene) -> None:
     healthy, failing = CLIENTS
-    agent = scene.town[failing]
+    agent = scene.site[failing]
     scene.etcd.fill()
     scene.web_servers[failing].kill()
     watch = Stopwatch()
@@ -150,24 +152,24 @@ def fill_etcd_while_a_service_fails(scene: Scene) -> None:
     assert (told.returncode, "is not well" in told.stdout, "etcd" in told.stdout) == (2, True, True), told.stdout
 
     scene.etcd.make_space()
-    agents = scene.town.agents.values()
-    left = instances_at(scene.town, [healthy])
+    agents = scene.site.machines
+    left = instances_at(scene.site, [healthy])
     eventually(lambda: all(each.dns.addresses(SERVICE) == left and is_well(each) for each in agents), SOON_S, "the failure reaches DNS")
 
 
-def instances_at(town: Town, names: Sequence[str]) -> list[str]:
-    return sorted(town[name].address for name in names)
+def instances_at(site: Site, names: Sequence[str]) -> list[str]:
+    return sorted(site[name].host for name in names)
 
 
-def lock_holder(agent: Agent) -> str:
+def lock_holder(agent: Machine) -> str:
     return agent.api.get(f"/v1/kv/{LOCK}").json()[0]["Session"]
 
 
-def faults(agent: Agent) -> list[dict[str, Any]]:
+def faults(agent: Machine) -> list[dict[str, Any]]:
     """The verdicts that do not pass. The disk of the test's machine is not judged."""
     verdicts = agent.api.get("/v1/console/status", within_s=20).json()["verdicts"]
     return [each for each in verdicts if each["state"] != "passing" and each["subject"] != "disk"]
 
 
-def is_well(agent: Agent) -> bool:
+def is_well(agent: Machine) -> bool:
     return not faults(agent)

@@ -11,10 +11,10 @@ import pytest
 from rostra.common.model.troubles import KINDS
 from tests.support.waiting import eventually
 
-from ..consensus import servers
-from ..consensus.servers import Servers
+from ..harness import machines
 from ..harness.deployment import six_processes
 from ..harness.etcd import Etcd, started
+from ..harness.machines import servers_in
 from .cluster import NETWORK, PREFIX, USER, on_etcd
 from .keys import VALUE_BYTES, has, put, store
 
@@ -37,21 +37,21 @@ def names(agents, kind, *, is_named=True):
 def test_a_leader_whose_password_or_role_is_no_longer_valid_makes_way_and_says_why(tmp_path: Path) -> None:
     with started(Etcd(tmp_path, 1)) as etcd:
         etcd.switch_auth_on(PREFIX, *USER)
-        with servers.started(on_etcd(tmp_path, etcd, [HOLD], count=2)) as rostra:
+        with machines.started(on_etcd(tmp_path, etcd, [HOLD], count=2)) as rostra:
             rostra.wait_for_voters(2)
             leader = rostra.wait_for_leader()
-            (other,) = (each for each in rostra.all if each is not leader)
+            (other,) = (each for each in rostra.machines if each is not leader)
             etcd.ctl("user", "passwd", USER[0], "--interactive=false", stdin="another\n")
             (tmp_path / "password").write_text("another")
             assert other.api.put("/v1/agent/reload").status_code == 200
             put(leader, "refused")  # an idle leader notices nothing, and a follower that has no stream to it yet writes to etcd itself
             store(other, "key", b"written")
             eventually(lambda: other.leader().startswith(f"{other.host}:"), 20, "the other server leads")
-            eventually(lambda: re.search("may not write.*authentication failed", leader.running().output), 20, "the leader logs why")
-            names(rostra.all, "etcd_refuses")
+            eventually(lambda: re.search("may not write.*authentication failed", leader.process.output), 20, "the leader logs why")
+            names(rostra.machines, "etcd_refuses")
             assert leader.api.put("/v1/agent/reload").status_code == 200
             has(leader, "key", b"written")
-            names(rostra.all, "etcd_refuses", is_named=False)
+            names(rostra.machines, "etcd_refuses", is_named=False)
 
             etcd.ctl("role", "grant-permission", USER[0], "--prefix=true", "read", PREFIX)
             eventually(lambda: "permission denied" in put(other, "refused"), 20, "a write is told why it fails")
@@ -64,11 +64,11 @@ def test_a_leader_whose_password_or_role_is_no_longer_valid_makes_way_and_says_w
 def test_a_second_cluster_on_the_same_prefix_gets_nothing_and_writes_nothing(tmp_path: Path) -> None:
     with started(Etcd(tmp_path, 1)) as etcd, contextlib.ExitStack() as stack:
         flags = ["-consensus-engine=etcd", f"-etcd-endpoint={etcd.endpoints[0]}", HOLD]
-        (prod,) = stack.enter_context(servers.started(Servers(tmp_path / "prod", 1, flags, first_host=1, network=NETWORK))).all
+        (prod,) = stack.enter_context(machines.started(servers_in(tmp_path / "prod", 1, flags, first_host=1, network=NETWORK))).machines
         store(prod, "secret", b"of prod")
-        second = Servers(tmp_path / "staging", 1, flags, first_host=2, network=NETWORK)
+        second = servers_in(tmp_path / "staging", 1, flags, first_host=2, network=NETWORK)
         stack.callback(second.stop)
-        (staging,) = second.all
+        (staging,) = second.machines
         staging.start()
         names([staging], "other_cluster")
         assert "of prod" not in staging.api.get("/v1/kv/secret?raw&stale", within_s=10).text

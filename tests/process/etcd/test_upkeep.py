@@ -13,12 +13,12 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..consensus import servers
-from ..consensus.servers import Servers
 from ..deploy.previous import NoHistory, last_version, prepared_version, second_version
+from ..harness import machines
 from ..harness.etcd import NETWORK as ETCD_NETWORK
 from ..harness.etcd import Etcd, Files, started
 from ..harness.http import index_of
+from ..harness.machines import servers_in
 from ..tls.pki import Pki
 from .cluster import LONG_LEASES, NETWORK, PREFIX, USER, on_etcd
 from .keys import VALUE_BYTES, has, put, store
@@ -42,8 +42,8 @@ def test_a_reload_takes_a_new_password_and_the_certificates_of_a_new_authority(t
     with started(Etcd(tmp_path, 1, files=files)) as etcd:
         etcd.switch_auth_on(PREFIX, *USER)
         block = f'-hcl=etcd {{ endpoints = ["{etcd.members[0].url}"] user = "{USER[0]}" password_file = "{password}" {tls} }}'
-        with servers.started(Servers(tmp_path, 1, ["-consensus-engine=etcd", block], first_host=1, network=NETWORK)) as rostra:
-            (server,) = rostra.all
+        with machines.started(servers_in(tmp_path, 1, ["-consensus-engine=etcd", block], first_host=1, network=NETWORK)) as rostra:
+            (server,) = rostra.machines
             files.key.write_text("half written")
             refused = server.api.put("/v1/agent/reload")
             assert refused.is_error
@@ -57,7 +57,7 @@ def test_a_reload_takes_a_new_password_and_the_certificates_of_a_new_authority(t
             password.write_text("another")
             assert server.api.put("/v1/agent/reload").status_code == 200
             store(server, "after")
-            eventually(lambda: "certificate expires soon" in server.running().output, 10, "the new certificate is watched")
+            eventually(lambda: "certificate expires soon" in server.process.output, 10, "the new certificate is watched")
 
 
 def test_a_small_etcd_takes_twice_its_quota_and_a_full_one_is_still_read(tmp_path: Path) -> None:
@@ -66,9 +66,9 @@ def test_a_small_etcd_takes_twice_its_quota_and_a_full_one_is_still_read(tmp_pat
     flags = ['-hcl=etcd { compact = true } performance { rpc_hold_timeout = "2s" }']
     with (
         started(Etcd(tmp_path, 1, ["--max-request-bytes=262144"], quota_bytes=32 << 20)) as etcd,
-        servers.started(on_etcd(tmp_path, etcd, flags, count=1)) as rostra,
+        machines.started(on_etcd(tmp_path, etcd, flags, count=1)) as rostra,
     ):
-        (server,) = rostra.all
+        (server,) = rostra.machines
         for number in range(340):
             store(server, f"key-{number % 3}", value := rng.randbytes(VALUE_BYTES))
         eventually(lambda: "raise --max-request-bytes" in put(server, "large", bytes(2 * VALUE_BYTES)), 20, "a large write is told why")
@@ -98,9 +98,9 @@ def test_servers_of_a_release_and_of_this_version_share_a_log_and_its_snapshots(
     rng = random.Random(1)
     with started(Etcd(tmp_path, 1, LONG_LEASES)) as etcd:
         rostra = on_etcd(tmp_path, etcd, count=2)
-        old, new = rostra.all
+        old, new = rostra.machines
         old.program = released
-        old.command.append('-hcl=raft_snapshot_threshold = 8 raft_snapshot_interval = "5s" raft_trailing_logs = 2')
+        old.flags.append('-hcl=raft_snapshot_threshold = 8 raft_snapshot_interval = "5s" raft_trailing_logs = 2')
 
         def is_trimmed_after(index: int) -> bool:
             found = etcd.ctl("get", f"{PREFIX}snapshot", "--print-value-only")

@@ -8,10 +8,11 @@ from contextlib import ExitStack
 from itertools import pairwise
 from types import TracebackType
 
+from tests.process.consensus.committed import Log, log_of
+from tests.process.harness.machines import Machine, Site
 from tests.support.waiting import eventually
 
 from ..consensus.load import Load, Record, Seen, check_reads, places
-from ..consensus.servers import Log, Server, Servers
 
 LIMIT_S = 12.0
 """Longer than a server holds a request, so that each one is answered."""
@@ -21,12 +22,12 @@ PAUSE_S = 0.1
 class Traffic:
     """One writer and one reader for each server, from entering to leaving."""
 
-    def __init__(self, servers: Servers) -> None:
+    def __init__(self, servers: Site) -> None:
         self._servers = servers
         self._stack = ExitStack()
         self._loads = {
             server.name: Load([server], number, writers=0, readers=1, pause_s=PAUSE_S, limit_s=LIMIT_S, name=f"{server.name}-")
-            for number, server in enumerate(servers.all)
+            for number, server in enumerate(servers.machines)
         }
 
     def __enter__(self) -> Traffic:
@@ -65,7 +66,7 @@ class Traffic:
     def check(self) -> int:
         """Everything acknowledged is in the log once and at the same place on every server, and no read was stale. Returns the number of
         calls. Call it after the end."""
-        logs = [_whole_log(server) for server in self._servers.all]
+        logs = [_whole_log(server) for server in self._servers.machines]
         end = min(log.entries[-1].index for log in logs)
         first, *others = ([entry for entry in log.entries if entry.index <= end] for log in logs)
         assert all(other == first for other in others), "the servers have different logs"
@@ -84,7 +85,7 @@ def _gap(calls: Sequence[Seen], since: float, until: float) -> float:
     return max(after - before for before, after in pairwise(ends))
 
 
-def _whole_log(server: Server) -> Log:
+def _whole_log(server: Machine) -> Log:
     """The log up to a write that was made when all was over."""
     eventually(lambda: server.api.put("/v1/catalog/register", {"Node": "last", "Address": "127.0.0.1"}).status_code == 200, 20)
-    return server.log()
+    return log_of(server)

@@ -11,8 +11,8 @@ import pytest
 from tests.support.waiting import Stopwatch, eventually
 
 from ..admission.granted import secure_cluster
-from ..admission.machines import Machine
 from ..harness.http import Json
+from ..harness.machines import Machine
 from .targets import ALLOW, INSIDE, Targets, isolated, listening, register, shown
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]

@@ -12,6 +12,7 @@ from typing import ClassVar, Final
 
 import httpx
 
+from ..harness.defaults import QUICK_ELECTIONS
 from ..harness.hardware import Hardware
 from ..harness.http import PLAIN, Json
 from ..harness.lan import Host
@@ -22,7 +23,7 @@ from .machine import Machine, Place
 
 DISK_BYTES: Final = 300_000_000
 SETTINGS: Final = (
-    "-hcl=performance { raft_multiplier = 1 }",
+    QUICK_ELECTIONS,
     "-hcl=dns_config { compat { all_critical_nxdomain = false } }",  # so that NXDOMAIN always denies the service
 )
 HTTP_PORT: Final = 8500

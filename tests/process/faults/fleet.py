@@ -13,6 +13,7 @@ from typing import Final
 
 from tests.support.waiting import eventually
 
+from ..harness.defaults import SOON_S
 from ..harness.lan import Host, Lan
 from ..harness.program import Program, prepared_rostra
 from . import access, external
@@ -25,7 +26,6 @@ from .mode import Mode
 from .services import FIRST_PORT, Services
 from .subject import runs_other
 
-START_LIMIT_S: Final = 60.0
 SERVER_ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
 CLIENT_ROLES: Final = ("gossip", "local", "dns", "gateway")
 CLIENTS: Final = ("c1", "c2")
@@ -118,7 +118,7 @@ class Fleet:
             for agent in (*self.clients, *self.far, *self.replicas):
                 agent.start()
             for agent in self.far:
-                eventually(partial(agent.operate, "GET", "/v1/acl/token/self"), START_LIMIT_S, f"{agent.name} has the first copies")
+                eventually(partial(agent.operate, "GET", "/v1/acl/token/self"), SOON_S, f"{agent.name} has the first copies")
             yield self
 
     @contextlib.contextmanager
@@ -161,7 +161,7 @@ class Fleet:
                 each.supervise()
             return server.operate("PUT", "/v1/catalog/register", {"Node": access.PROGRAMS, "Address": "192.0.2.3"}, secret)
 
-        eventually(register, START_LIMIT_S, "the operator can write")
+        eventually(register, SOON_S, "the operator can write")
         requests = list(access.requests_for_programs()) if self.has_acl else []
         if self.mode.security == "secure":
             requests += access.requests_for_operator()
@@ -173,7 +173,7 @@ class Fleet:
             server.operate("PUT", path, body, secret)
         if self.replicas and self.mode.security == "secure":
             invite = partial(self._run, "invite", "-edge", "-ttl=never", f"-http-addr={server.http}", f"-token={secret}")
-            self._keep_secret("edge.invite", eventually(invite, START_LIMIT_S, "the operator has an invitation for replicas"))
+            self._keep_secret("edge.invite", eventually(invite, SOON_S, "the operator has an invitation for replicas"))
 
     def _hosts(self, machine: str) -> list[Host]:
         return [self.lan.hosts[name] for name in self._kinds[machine].host_names(machine)]

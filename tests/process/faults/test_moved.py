@@ -1,4 +1,4 @@
-"""A cluster returns at each other's addresses, meets a namesake and a wrong clock, and still tells the truth. See ``loopback``."""
+"""A cluster returns at each other's addresses, meets a namesake and a wrong clock, and still tells the truth. See ``web_cluster``."""
 
 from __future__ import annotations
 
@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.harness.machines import Machine
 from tests.support.waiting import Stopwatch, eventually
 
 from .comparison import WELL_LIMIT_S
-from .loopback import Machine, broken, dig_names, health_names, running
 from .truth import WELL, verdicts_in
+from .web_cluster import broken, dig_names, hardware_of, health_names, running, switch_on
 
 LOCK = "/v1/kv/locks/web"
 LOCK_DELAY_S = 15.0
@@ -24,24 +25,26 @@ pytestmark = [pytest.mark.process, pytest.mark.interop("dig"), pytest.mark.timeo
 def test_moved_machines_tell_the_truth_within_45_s_despite_a_namesake_and_a_wrong_clock(tmp_path: Path) -> None:
     logs = f"the logs are in {tmp_path}"
     with running(tmp_path) as cluster:
-        machines, clients = cluster.all, cluster.clients
-        first, second = clients
+        machines = list(cluster.machines)
+        *servers, first, second = machines
+        clients = [first, second]
         holder = _new_session(first)
         assert first.api.put(f"{LOCK}?acquire={holder}").text == "true"
 
         for machine in machines:
-            machine.switch_off()
-        places = [machine.place for machine in machines]
+            machine.kill()
+        addresses = [machine.host for machine in machines]
         for machine, place in zip(machines, (1, 2, 0, 4, 3), strict=True):  # each server gets the address of another server
-            machine.place = places[place]
+            machine.move_to(addresses[place])
         watch = Stopwatch()
         for machine in machines:
-            machine.switch_on(cluster.servers)
+            switch_on(machine, servers)
         assert broken({"the cluster is back": lambda: health_names([second], clients)}, watch) == {}, logs
 
-        namesake = cluster.new_machine(first.name, "namesake")
-        namesake.switch_on(cluster.servers)
-        with cluster.leader().hardware.clock_ahead(DAY_S):
+        leader = cluster.wait_for_leader()
+        namesake = cluster.machine(first.name)
+        switch_on(namesake, servers)
+        with hardware_of(leader).clock_ahead(DAY_S):
             assert second.api.put("/v1/kv/tomorrow").text == "true"
 
         waiter = _new_session(second)
@@ -70,12 +73,12 @@ def test_moved_machines_tell_the_truth_within_45_s_despite_a_namesake_and_a_wron
         assert broken(promises, watch) == {}, logs
         assert early == [], "the lock passed before its delay was over"
         answers_are_true()
-        for machine in (first, cluster.servers[0]):
-            done = machine.rostra("status")
+        for machine in (first, servers[0]):
+            done = machine.run("status")
             assert done.returncode != 0, done.stdout
             assert any("identity" in line.lower() and first.name in line for line in done.stdout.splitlines()), done.stdout
 
-        namesake.switch_off()
+        namesake.kill()
         eventually(lambda: _is_well(machines), WELL_LIMIT_S, "the status is well without the namesake")
         print(f"{watch.elapsed_s:5.1f} s after the start: the namesake is off, and the status is well")
         answers_are_true()
@@ -91,7 +94,7 @@ def _status_names(machines: Sequence[Machine], node: str) -> None:
     for machine in machines:
         status = machine.api.get("/v1/console/status").json()
         texts = [each["text"] for each in status["verdicts"] if each["subject"] == "identity" and each["state"] != "passing"]
-        assert any(node in text for text in texts), f"{machine.name} at {machine.place.address}: {verdicts_in(status)}"
+        assert any(node in text for text in texts), f"{machine.name} at {machine.host}: {verdicts_in(status)}"
         assert status["state"] != "passing"
 
 

@@ -1,4 +1,4 @@
-"""A power cut of a whole cluster. See ``loopback``.
+"""A power cut of a whole cluster. See ``web_cluster``.
 
 Three servers and two clients hold 100 MB of large values. All are killed. Two servers and one client return; the old leader does not.
 """
@@ -13,9 +13,10 @@ import pytest
 from tests.support.waiting import Stopwatch
 
 from ..harness.http import PLAIN
-from .loopback import Machine, broken, dig_names, health_names, running
+from ..harness.machines import Machine
 from .truth import state_in
 from .values import label_of, value_of
+from .web_cluster import broken, dig_names, health_names, running, switch_on
 
 LABELS = {f"large/{number}": f"large/{number}/500000" for number in range(200)}
 
@@ -24,18 +25,18 @@ pytestmark = [pytest.mark.process, pytest.mark.interop("dig"), pytest.mark.timeo
 
 def test_after_a_power_cut_a_majority_tells_the_truth_within_45_s(tmp_path: Path) -> None:
     with running(tmp_path) as cluster:
-        client, dead_client = cluster.clients
+        *servers, client, dead_client = cluster.machines
         with httpx.Client(base_url=f"http://{client.api.address}", timeout=60, **PLAIN) as http:
             for key, label in LABELS.items():
                 assert http.put(f"/v1/kv/{key}", content=value_of(label)).text == "true"
-        leader = cluster.leader()
-        living = [*(server for server in cluster.servers if server is not leader), client]
+        leader = cluster.wait_for_leader()
+        living = [*(server for server in servers if server is not leader), client]
 
-        for machine in cluster.all:
-            machine.switch_off()
+        for machine in cluster.machines:
+            machine.kill()
         watch = Stopwatch()
         for machine in living:
-            machine.switch_on(cluster.servers)
+            switch_on(machine, servers)
 
         promises = {
             "a lock can be taken": lambda: _takes_a_lock(client),

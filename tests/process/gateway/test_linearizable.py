@@ -14,12 +14,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.process.consensus.committed import log_of
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
 from ..consensus.load import Load, check_reads, places
-from ..consensus.servers import Servers
+from ..harness.defaults import QUICK_ELECTIONS
 from ..harness.http import Api
+from ..harness.machines import Site, servers_in
 from ..harness.program import prepared_rostra
 from ..harness.running import Running
 
@@ -40,15 +42,15 @@ class ClientAgent:
     process: Running
 
 
-def start_client(folder: Path, servers: Servers) -> ClientAgent:
+def start_client(folder: Path, servers: Site) -> ClientAgent:
     ports = Ports.free(CLIENT_HOST)
-    join = [f"-retry-join={server.host}:{server.ports.serf_lan}" for server in servers.all]
+    join = [f"-retry-join={server.host}:{server.ports.serf_lan}" for server in servers.machines]
     flags = [f"-data-dir={folder / 'data'}", "-node=client", f"-bind={CLIENT_HOST}", f"-client={CLIENT_HOST}", "-retry-interval=1s", *join]
     process = Running(prepared_rostra(), folder, ["agent", *flags, *ports.flags("http", "dns", "grpc", "serf_lan", "serf_wan")])
     return ClientAgent("client", f"{CLIENT_HOST}:{ports.http}", process)
 
 
-def kill_leaders(servers: Servers, ended: threading.Event, killed: list[str]) -> None:
+def kill_leaders(servers: Site, ended: threading.Event, killed: list[str]) -> None:
     """One leader after another: killed, and started again once there is another."""
     while not ended.wait(0.5):
         leader = servers.wait_for_leader()
@@ -60,7 +62,7 @@ def kill_leaders(servers: Servers, ended: threading.Event, killed: list[str]) ->
 
 def test_no_read_goes_back_behind_an_acknowledged_write_while_leaders_are_killed(tmp_path: Path) -> None:
     seed = random.randrange(10**6)
-    servers = Servers(tmp_path, 3, [ALL_OF_THE_LOG], first_host=FIRST_HOST)
+    servers = servers_in(tmp_path, 3, [QUICK_ELECTIONS, ALL_OF_THE_LOG], first_host=FIRST_HOST)
     client: ClientAgent | None = None
     killed: list[str] = []
     try:
@@ -70,12 +72,12 @@ def test_no_read_goes_back_behind_an_acknowledged_write_while_leaders_are_killed
         eventually(lambda: api.get("/v1/catalog/nodes?consistent").status_code == 200, 30, "the client agent reads")
         api.close()
         ended = threading.Event()
-        with Load([*servers.all, client], seed, writers=2, readers=4, often=1) as load:
+        with Load([*servers.machines, client], seed, writers=2, readers=4, often=1) as load:
             timer = threading.Timer(SECONDS, ended.set)
             timer.start()
             kill_leaders(servers, ended, killed)
             timer.join()
-        log = servers.wait_for_leader().log()
+        log = log_of(servers.wait_for_leader())
         assert log.base == 0
         check_reads(load.record, places(log))
         reads = load.record.reads
@@ -85,7 +87,7 @@ def test_no_read_goes_back_behind_an_acknowledged_write_while_leaders_are_killed
             assert any(f"read by {name} " in read.how for read in reads), f"no read by way of {name} was answered"
         assert any(call.how == "write by client" for call in load.record.counted)
     except BaseException as error:
-        error.add_note(f"seed {seed}, killed {killed}\n{servers.output()}\n{client.process.output if client else ''}"[-20_000:])
+        error.add_note(f"seed {seed}, killed {killed}\n{servers.output}\n{client.process.output if client else ''}"[-20_000:])
         raise
     finally:
         if client is not None:

@@ -17,8 +17,8 @@ from rostra.common.rpc.hello import make_hello
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc, keys_pb2, keys_pb2_grpc
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, Fleet, Node
 from ..harness.deployment import HOST, durable_agent
+from ..harness.fleet import AGENTS, Fleet, Node
 from ..harness.program import Program
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]

@@ -8,15 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from .agents import Agents
+from tests.process.harness.machines import Site
+
+from .pools import QUICK
 
 _networks = itertools.count(60)
 
 
 @pytest.fixture
-def agents(tmp_path: Path) -> Iterator[Agents]:
-    found = Agents(tmp_path, next(_networks))
-    try:
-        yield found
-    finally:
-        found.stop()
+def agents(tmp_path: Path) -> Iterator[Site]:
+    with Site(tmp_path, *QUICK, network=f"127.0.{next(_networks)}") as site:
+        yield site

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from ..harness.deployment import TRUSTING
+from ..harness.machines import Machine, Site
 from ..harness.program import this_rostra
-from .agents import PATIENT, Agent, Agents
+from .pools import PATIENT, metric, try_cli
 
 pytestmark = pytest.mark.process
 
@@ -20,16 +21,16 @@ LONG_QUERIES = '-hcl=gossip_lan { gossip_interval = "500ms" } gossip_wan { gossi
 """Members have 16 gossip intervals to store a key and respond: 8 s instead of 0.8 s."""
 
 
-def keyring(agent: Agent, pool: str = "lan") -> Path:
+def keyring(agent: Machine, pool: str = "lan") -> Path:
     return agent.data / "gossip" / f"{pool}.keyring"
 
 
-def test_keys_are_rotated_live_without_losing_a_member_and_outlive_a_restart(agents: Agents) -> None:
+def test_keys_are_rotated_live_without_losing_a_member_and_outlive_a_restart(agents: Site) -> None:
     server = agents.server("s1", f"-encrypt={OLD}", PATIENT, LONG_QUERIES)
-    first = agents.start("c1", f"-encrypt={OLD}", f"-retry-join={server.lan}", PATIENT, LONG_QUERIES)
-    second = agents.start("c2", f"-encrypt={OLD}", f"-retry-join={server.lan}", PATIENT, LONG_QUERIES)
+    first = agents.agent("c1", f"-encrypt={OLD}", f"-retry-join={server.lan}", PATIENT, LONG_QUERIES)
+    second = agents.agent("c2", f"-encrypt={OLD}", f"-retry-join={server.lan}", PATIENT, LONG_QUERIES)
     second.sees(s1="alive", c1="alive", c2="alive")
-    assert "Gossip: true" in server.running.output
+    assert "Gossip: true" in server.process.output
     new = server.cli("keygen").strip()
 
     for change in (f"-install={new}", f"-use={new}", f"-remove={OLD}"):
@@ -40,31 +41,31 @@ def test_keys_are_rotated_live_without_losing_a_member_and_outlive_a_restart(age
     for agent in (server, first, second):
         assert json.loads(keyring(agent).read_text()) == [new]
         assert stat.S_IMODE(keyring(agent).stat().st_mode) == 0o600
-        assert "member failed" not in agent.running.output
+        assert "member failed" not in agent.process.output
     assert json.loads(keyring(server, "wan").read_text()) == [new]
 
     first.kill()
     server.sees(c1="failed")
-    first.start()  # with the old key in its flags: the keyring that was kept goes before it
+    first.start().responds()  # with the old key in its flags: the keyring that was kept goes before it
     server.sees(c1="alive")
-    first.running.wait_for_line("the key given is not in the keyring that was kept")
-    late = agents.start("c3", f"-encrypt={OLD}", f"-retry-join={server.lan}")
-    late.running.wait_for_line("join failed")
-    assert server.metric("refused_wrong_key") > 0
+    first.process.wait_for_line("the key given is not in the keyring that was kept")
+    late = agents.agent("c3", f"-encrypt={OLD}", f"-retry-join={server.lan}")
+    late.process.wait_for_line("join failed")
+    assert metric(server, "refused_wrong_key") > 0
     assert "c3" not in server.members()
 
 
-def test_a_change_that_a_member_cannot_follow_fails_and_names_it(agents: Agents) -> None:
+def test_a_change_that_a_member_cannot_follow_fails_and_names_it(agents: Site) -> None:
     server = agents.server("s1", f"-encrypt={OLD}", TRUSTING, LONG_QUERIES)
-    code, said = server.try_cli("keyring", f"-remove={OLD}")
+    code, said = try_cli(server, "keyring", f"-remove={OLD}")
     assert code == 1
     assert "WAN error: 1/1 nodes reported failure" in said
     assert "s1: the primary key cannot be removed" in said
-    client = agents.start("c1", f"-encrypt={OLD}", f"-retry-join={server.lan}", TRUSTING, LONG_QUERIES)
+    client = agents.agent("c1", f"-encrypt={OLD}", f"-retry-join={server.lan}", TRUSTING, LONG_QUERIES)
     server.sees(c1="alive")
     client.sees(s1="alive")
     for change in (f"-remove={OLD}", f"-use={OTHER}"):
-        code, said = client.try_cli("keyring", change)
+        code, said = try_cli(client, "keyring", change)
         assert code == 1
         assert "dc1 (LAN) error: 2/2 nodes reported failure" in said
         assert "the WAN pool stays as it is" in said
@@ -72,13 +73,13 @@ def test_a_change_that_a_member_cannot_follow_fails_and_names_it(agents: Agents)
     assert OTHER not in server.cli("keyring", "-list")
 
 
-def test_a_client_agent_changes_the_keys_of_both_pools(agents: Agents) -> None:
+def test_a_client_agent_changes_the_keys_of_both_pools(agents: Site) -> None:
     server = agents.server("s1", f"-encrypt={OLD}", PATIENT, LONG_QUERIES)
-    client = agents.start("c1", f"-encrypt={OLD}", f"-retry-join={server.lan}", PATIENT, LONG_QUERIES)
+    client = agents.agent("c1", f"-encrypt={OLD}", f"-retry-join={server.lan}", PATIENT, LONG_QUERIES)
     client.sees(s1="alive")
     for agent, pool, name in ((server, "wan", "s1.dc1"), (client, "lan", "c1")):
         (obstacle := Path(f"{keyring(agent, pool)}.new")).mkdir()
-        code, said = client.try_cli("keyring", f"-install={OTHER}")
+        code, said = try_cli(client, "keyring", f"-install={OTHER}")
         assert code == 1
         assert f"{name}: the keyring of the {pool.upper()} pool cannot be written" in said
         obstacle.rmdir()
@@ -89,52 +90,52 @@ def test_a_client_agent_changes_the_keys_of_both_pools(agents: Agents) -> None:
             assert [json.loads(file.read_text()) for file in (keyring(client), keyring(server), keyring(server, "wan"))] == [keys] * 3
 
 
-def test_who_is_not_encrypted_stays_outside_and_is_counted(agents: Agents) -> None:
+def test_who_is_not_encrypted_stays_outside_and_is_counted(agents: Site) -> None:
     server = agents.server("s1", f"-encrypt={OLD}")
-    plain = agents.start("c1", f"-retry-join={server.lan}")
-    plain.running.wait_for_line("join failed.*(refused|encrypted)")
-    assert server.metric("refused_not_encrypted") > 0
+    plain = agents.agent("c1", f"-retry-join={server.lan}")
+    plain.process.wait_for_line("join failed.*(refused|encrypted)")
+    assert metric(server, "refused_not_encrypted") > 0
     assert plain.members() == {"c1": "alive"}
     assert server.members() == {"s1": "alive"}
-    assert plain.try_cli("keyring", "-list")[0] == 1
+    assert try_cli(plain, "keyring", "-list")[0] == 1
 
 
-def test_encryption_is_turned_on_in_a_running_cluster_one_member_after_the_other(agents: Agents) -> None:
+def test_encryption_is_turned_on_in_a_running_cluster_one_member_after_the_other(agents: Site) -> None:
     """As Consul's guide has it: first the keys, then sending encrypted, then refusing what is not."""
     key, takes_plain, sends_plain = f"-encrypt={OLD}", "-hcl=encrypt_verify_incoming = false", "-hcl=encrypt_verify_outgoing = false"
     server = agents.server("s1")
-    client = agents.start("c1", f"-retry-join={server.lan}", key, takes_plain, sends_plain)
+    client = agents.agent("c1", f"-retry-join={server.lan}", key, takes_plain, sends_plain)
     server.sees(c1="alive")
     server.kill()
     client.sees(s1="failed")
-    server.start(["-server", "-bootstrap", f"-retry-join={client.lan}", key, takes_plain, PATIENT, LONG_QUERIES])
+    server.start("-server", "-bootstrap", f"-retry-join={client.lan}", key, takes_plain, PATIENT, LONG_QUERIES).responds()
     server.sees(c1="alive")
     client.sees(s1="alive")
     client.kill()
     server.sees(c1="failed")
-    client.start([f"-retry-join={server.lan}", key])
+    client.start(f"-retry-join={server.lan}", key).responds()
     server.sees(c1="alive")
     client.sees(s1="alive")
-    assert client.metric("refused_not_encrypted") == 0
+    assert metric(client, "refused_not_encrypted") == 0
     assert f"{OLD} [2/2]" in server.cli("keyring", "-list", "-local-only")
 
 
-def test_no_keyring_is_kept_or_read_when_told_so(agents: Agents) -> None:
+def test_no_keyring_is_kept_or_read_when_told_so(agents: Site) -> None:
     server = agents.server("s1", f"-encrypt={OLD}", "-disable-keyring-file")
     assert f"{OLD} [1/1]" in server.cli("keyring", "-list")
     assert not keyring(server).exists()
     server.kill()
     keyring(server).write_text(json.dumps([OTHER]))
-    server.start()
+    server.start().responds()
     assert f"{OLD} [1/1]" in server.cli("keyring", "-list")
 
 
 @pytest.mark.parametrize("content", ["", "[]", '["c2VjcmV0"]'])
-def test_a_keyring_that_cannot_be_read_ends_the_agent_with_one_line_and_no_secret(agents: Agents, content: str) -> None:
-    agent = agents.make("s1", "-server", "-bootstrap")
+def test_a_keyring_that_cannot_be_read_ends_the_agent_with_one_line_and_no_secret(agents: Site, content: str) -> None:
+    agent = agents.machine("s1", "-server", "-bootstrap")
     (agent.data / "gossip").mkdir(parents=True)
     keyring(agent).write_text(content)
-    process = agent.run()
+    process = agent.start().process
     assert process.wait() == 1
     (line,) = process.errors
     assert str(keyring(agent)) in line

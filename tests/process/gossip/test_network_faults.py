@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from ..harness.defaults import STABLE_LEADER
 from ..harness.lan import Host, Lan, reason_against
 from ..harness.running import Running
-from .agents import QUICK
+from .pools import QUICK
 
 pytestmark = pytest.mark.process
 
@@ -27,7 +28,9 @@ def test_blocked_udp_a_lost_address_and_another_source_address_are_told(tmp_path
 
         def start(name: str, *flags: str) -> Running:
             folder = tmp_path / name
-            running = Running(lan.hosts[name].program(), folder, ["agent", f"-node={name}", f"-data-dir={folder}/data", *QUICK, *flags])
+            running = Running(
+                lan.hosts[name].program(), folder, ["agent", f"-node={name}", f"-data-dir={folder}/data", STABLE_LEADER, *QUICK, *flags]
+            )
             stack.callback(running.kill)
             return running
 

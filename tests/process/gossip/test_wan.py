@@ -6,17 +6,18 @@ import re
 
 import pytest
 
+from tests.process.harness.machines import Site
 from tests.support.waiting import eventually
 
-from .agents import Agents, json
+from .pools import json, try_cli
 
 pytestmark = pytest.mark.process
 
 
-def test_servers_of_a_datacenter_flood_into_the_wan_pool_and_leave_it_with_the_lan_pool(agents: Agents) -> None:
-    first = agents.start("s1", "-server", "-bootstrap-expect=2")
-    second = agents.start("s2", "-server", "-bootstrap-expect=2", f"-retry-join={first.lan}")
-    client = agents.start("c1", f"-retry-join={first.lan}")
+def test_servers_of_a_datacenter_flood_into_the_wan_pool_and_leave_it_with_the_lan_pool(agents: Site) -> None:
+    first = agents.agent("s1", "-server", "-bootstrap-expect=2")
+    second = agents.agent("s2", "-server", "-bootstrap-expect=2", f"-retry-join={first.lan}")
+    client = agents.agent("c1", f"-retry-join={first.lan}")
     for server in (first, second):
         server.sees(wan=True, s1__dc1="alive", s2__dc1="alive", c1__dc1=None)
     far = agents.server("far", "-datacenter=dc2", f"-retry-join-wan={second.wan}")
@@ -42,14 +43,14 @@ def test_servers_of_a_datacenter_flood_into_the_wan_pool_and_leave_it_with_the_l
     first.cli("force-leave", "s2")
     first.sees(s2="left")
     far.sees(wan=True, s2__dc1="left")
-    assert client.try_cli("members", "-wan")[0] == 1
+    assert try_cli(client, "members", "-wan")[0] == 1
 
 
-def test_a_client_is_kept_out_of_the_wan_pool(agents: Agents) -> None:
+def test_a_client_is_kept_out_of_the_wan_pool(agents: Site) -> None:
     server = agents.server("s1")
-    client = agents.start("c1", f"-retry-join={server.lan}")
+    client = agents.agent("c1", f"-retry-join={server.lan}")
     server.sees(c1="alive")
-    code, said = server.try_cli("join", "-wan", client.lan)
+    code, said = try_cli(server, "join", "-wan", client.lan)
     assert code == 1
     assert re.search("is not a server's|does not end with its datacenter", said), "either member of the client's list may come first"
     assert server.members(wan=True) == {"s1.dc1": "alive"}

@@ -14,6 +14,7 @@ from tests.support.ports import Ports, free_port
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
+from .defaults import SOON_S, STABLE_LEADER
 from .http import PLAIN, Api
 from .names import Resolver
 from .program import prepared_rostra
@@ -21,9 +22,6 @@ from .running import Running
 
 ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
 HOST: Final = "127.0.0.1"
-START_LIMIT_S: Final = 20.0
-FAST: Final = ("-hcl=performance { raft_multiplier = 1 }",)
-"""Elections as quick as a server's may be: nothing else here depends on how long they take."""
 TRUSTING: Final = "-hcl=gossip_lan { suspicion_mult = 600 } gossip_wan { suspicion_mult = 600 }"
 """For dev agents that join each other. Without it, a member that gets no processor for 0.4 s has failed; with it, after a minute."""
 
@@ -69,7 +67,7 @@ class Deployment:
     def output(self) -> str:
         return "\n".join(f"--- {name}\n{process.output}" for name, process in self.running.items())
 
-    def start(self, within_s: float = START_LIMIT_S) -> None:
+    def start(self, within_s: float = SOON_S) -> None:
         """Starts every process that does not run, and waits until the node answers as a whole."""
         for name in self.commands:
             if not self.is_running(name):
@@ -92,12 +90,12 @@ class Deployment:
 
     def wait_until_live(self, name: str) -> None:
         """Until a process serves."""
-        eventually(lambda: self.is_running(name) and self._health(name, "live"), START_LIMIT_S, f"{name} serves")
+        eventually(lambda: self.is_running(name) and self._health(name, "live"), SOON_S, f"{name} serves")
 
     def is_ready(self, name: str) -> bool:
         return self._health(name, "ready")
 
-    def wait_until_ready(self, within_s: float = START_LIMIT_S) -> None:
+    def wait_until_ready(self, within_s: float = SOON_S) -> None:
         """Until the node is in the catalog, passing, with its service, over HTTP and DNS alike, and every process says that it is ready.
 
         The leader puts the node into the catalog, its agent adds the metadata: who reads in between sees the node change once more.
@@ -174,7 +172,17 @@ def durable_agent(folder: Path, *flags: str, node: str = "kept", bind: str = HOS
     """``rostra agent -server -bootstrap`` on a data folder of its own."""
     ports = Ports.free()
     data = folder / "data"
-    command = ["agent", "-server", "-bootstrap", f"-data-dir={data}", f"-bind={bind}", f"-node={node}", *FAST, *ports.flags(), *flags]
+    command = [
+        "agent",
+        "-server",
+        "-bootstrap",
+        f"-data-dir={data}",
+        f"-bind={bind}",
+        f"-node={node}",
+        STABLE_LEADER,
+        *ports.flags(),
+        *flags,
+    ]
     return Deployment(folder, node, ports, {"agent": command}, data, bind)
 
 
@@ -184,7 +192,7 @@ def core_and_edge(folder: Path, node: str = "core") -> Deployment:
     data = folder / "data"
     door = f"{HOST}:{free_port(HOST)}"
     core = ["agent", "-server", "-bootstrap", "-roles=gossip,consensus,catalog,local", f"-data-dir={data}", f"-bind={HOST}",
-            f"-node={node}", f"-grpc-addr={door}", *FAST, *ports.flags("server", "serf_lan", "serf_wan")]  # fmt: skip
+            f"-node={node}", f"-grpc-addr={door}", STABLE_LEADER, *ports.flags("server", "serf_lan", "serf_wan")]  # fmt: skip
     edge = ["agent", "-roles=dns,gateway", *(f"-{role}={door}" for role in ("gossip", "catalog", "local")),
             *ports.flags("http", "dns", "grpc")]  # fmt: skip
     return Deployment(folder, node, ports, {"core": core, "edge": edge}, data)
@@ -201,7 +209,7 @@ def six_processes(folder: Path, *shared: str, node: str = "split", token: str = 
     begins = [] if "-init" in shared else ["-bootstrap"]
     flags = {
         "gossip": ["-server", *begins, f"-node={node}", f"-bind={HOST}", *ports.flags("serf_lan", "serf_wan", "server")],
-        "consensus": [*begins, f"-bind={HOST}", *FAST, *ports.flags("server"), *upstreams("gossip")],
+        "consensus": [*begins, f"-bind={HOST}", STABLE_LEADER, *ports.flags("server"), *upstreams("gossip")],
         "catalog": upstreams("gossip", "consensus"),
         "local": [*ports.flags("server"), *upstreams("gossip", "catalog")],
         "dns": [*ports.flags("dns"), *upstreams("gossip", "catalog")],

@@ -13,8 +13,7 @@ import rostra
 from tests.support.pressure import stretched
 
 from . import prepared
-
-COMMAND_LIMIT_S = 20.0
+from .defaults import SOON_S
 
 
 @dataclass(frozen=True)
@@ -44,7 +43,7 @@ class Program:
         """Runs to its end; the exit code is the caller's to judge."""
         environment = {**self.environment_in(folder), **(env or {})}
         if self.is_prepared:
-            done = prepared.run(folder / "work", environment, arguments, stretched(COMMAND_LIMIT_S), self.namespace, self.module)
+            done = prepared.run(folder / "work", environment, arguments, stretched(SOON_S), self.namespace, self.module)
             out, err = (stream.decode(errors="backslashreplace") for stream in (done.stdout, done.stderr))
             return subprocess.CompletedProcess(done.args, done.returncode, out, err)
         return subprocess.run(
@@ -54,7 +53,7 @@ class Program:
             capture_output=True,
             encoding="utf-8",
             errors="backslashreplace",
-            timeout=stretched(COMMAND_LIMIT_S),
+            timeout=stretched(SOON_S),
             check=False,
         )
 

@@ -8,7 +8,8 @@ from typing import Final
 
 from tests.support.ports import Ports, free_port
 
-from .deployment import FAST, Deployment
+from .defaults import STABLE_LEADER
+from .deployment import Deployment
 
 PARTS: Final = ("gossip", "consensus", "catalog")
 
@@ -24,7 +25,7 @@ class SplitServer(Deployment):
         self.doors = {part: f"{host}:{door_port}" for part, host in self.hosts.items()}
         self.lan = f"{hosts[0]}:{ports.serf_lan}"
         self.server_address = f"{self.hosts['consensus']}:{ports.server}"
-        self.shared = [f"-node={node}", *FAST, *ports.flags(), *shared]
+        self.shared = [f"-node={node}", STABLE_LEADER, *ports.flags(), *shared]
         commands = {part: self.command(part) for part in PARTS}
         super().__init__(folder, node, ports, commands, self.folders["gossip"], hosts[0], hosts[0])
 

@@ -17,8 +17,8 @@ from rostra.v1.common_pb2 import CONSISTENCY_CONSISTENT, CONSISTENCY_UNSPECIFIED
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 
-from ..consensus.servers import Server
 from ..harness.http import PLAIN
+from ..harness.machines import Machine
 from .model import Kind
 
 CALL_LIMIT_S: Final = 3.0
@@ -91,7 +91,7 @@ class Store(Protocol):
 class HttpStore:
     """``/v1/kv`` and ``/v1/session``, of rostra or of Consul."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Machine) -> None:
         self.server = server.name
         self._http = httpx.Client(base_url=f"http://{server.http}/v1", timeout=CALL_LIMIT_S, **PLAIN)
 
@@ -149,7 +149,7 @@ def seen_in(key: str, answer: httpx.Response) -> Seen:
 class GrpcStore:
     """``KeyValueService`` and ``SessionService``."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Machine) -> None:
         self.server = server.name
         self._channel = grpc.insecure_channel(f"{server.host}:{server.ports.grpc}", CHANNEL_OPTIONS)
         self._keys, self._sessions = KeyValueServiceStub(self._channel), SessionServiceStub(self._channel)
@@ -209,6 +209,6 @@ def seen_of(record: keys_pb2.KeyValue) -> Seen:
     return Seen(record.key.decode(), record.value.decode(), record.session, record.modify_index, record.lock_index)
 
 
-def stores_of(servers: Sequence[Server], kinds: Sequence[Callable[[Server], Store]]) -> list[Store]:
+def stores_of(servers: Sequence[Machine], kinds: Sequence[Callable[[Machine], Store]]) -> list[Store]:
     """Every way to every server."""
     return [kind(server) for server in servers for kind in kinds]

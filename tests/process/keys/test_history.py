@@ -10,15 +10,16 @@ from typing import Any
 import httpx
 import pytest
 
+from tests.process.consensus.committed import log_of
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
-from ..consensus.servers import Server, Servers, started
 from ..consensus.upgrades import roll
 from ..deploy.previous import NoHistory, prepared_version, third_version
 from ..harness import etcd
 from ..harness.deployment import Deployment
 from ..harness.http import Api, index_of
+from ..harness.machines import Machine, Site, servers_in, started
 from ..harness.program import Program, prepared_rostra
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
@@ -100,7 +101,7 @@ def test_keys_were_what_etcd_says_that_they_were(shared_dev: Deployment, tmp_pat
     assert len({revision for _, revision in moments}) > len(moments) / 2
 
 
-def agreed(servers: Servers) -> Any:
+def agreed(servers: Site) -> Any:
     """The history, as soon as each server has the leader's."""
     paths = ("/v1/kv-history/c/?recurse&", f"{PREFIXES}?")
     expected = eventually(lambda: [servers.up[0].api.get(f"{path}consistent").json() for path in paths], 30, "the leader's history")
@@ -109,11 +110,9 @@ def agreed(servers: Servers) -> Any:
     return expected[0]
 
 
-def use_through_an_old_client(servers: Servers, old: Program, folder: Path) -> None:
-    first = servers.all[0]
-    client = Server(folder / "old", "old", f"{NETWORK}.9", first.ports, [first.host], 0, [], old)
-    client.command = [word for word in client.command if word != "-server" and not word.startswith("-bootstrap")]
-    client.start()
+def use_through_an_old_client(servers: Site, old: Program, folder: Path) -> None:
+    first = servers.machines[0]
+    client = Machine(servers, "old", f"{NETWORK}.9", folder / "old").start(f"-retry-join={first.lan}", program=old)
     try:
         index = eventually(lambda: done(client.api, "PUT", "/v1/kv/c/old", 1), 30, "a write through the old client")
         assert done(first.api, "PUT", "/v1/kv/c/old", 2) == index_of(client.api.get(f"/v1/kv/c/old?index={index}"))
@@ -128,8 +127,8 @@ def test_servers_agree_after_an_upgrade_kills_a_snapshot_and_a_restore(tmp_path:
         old = prepared_version(third_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
-    servers = Servers(tmp_path, 3, [SNAPSHOTS], network=NETWORK)
-    first, _, last = servers.all
+    servers = servers_in(tmp_path, 3, [SNAPSHOTS], network=NETWORK)
+    first, _, last = servers.machines
     last.program = old
 
     def write(count: int) -> None:
@@ -146,13 +145,13 @@ def test_servers_agree_after_an_upgrade_kills_a_snapshot_and_a_restore(tmp_path:
         use_through_an_old_client(servers, old, tmp_path)
         last.kill()
         write(60)
-        eventually(lambda: all(server.log().base > 40 for server in servers.up), 30, "the log is cut")
+        eventually(lambda: all(log_of(server).base > 40 for server in servers.up), 30, "the log is cut")
         servers.start()
         saved, file = agreed(servers), first.api.get("/v1/snapshot").content
         assert len(saved["Versions"]) >= 30
         write(10)
         assert httpx.put(f"http://{first.http}/v1/snapshot", content=file, trust_env=False, timeout=60).status_code == 200
-        for server in servers.all:
+        for server in servers.machines:
             server.kill()
         servers.start()
         restored = agreed(servers)

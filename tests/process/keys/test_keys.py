@@ -18,7 +18,8 @@ import pytest
 from tests.support.waiting import eventually
 
 from ..consensus.chaos import ON_ETCD, Chaos, on
-from ..consensus.servers import Servers, started
+from ..harness.defaults import QUICK_ELECTIONS
+from ..harness.machines import Site, servers_in, started
 from ..harness.program import Program
 from .checks import broken_fences, miscounted, too_early, unexplained
 from .clients import COUNTER, DELAYED_LOCK, LOCKS, Clients, Record
@@ -38,7 +39,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(180 + 4 * SECONDS)]
 @pytest.mark.parametrize(("engine", "count"), [*RAFT, pytest.param("etcd", 3, marks=ON_ETCD)])
 def test_keys_keep_their_promises_while_servers_die(tmp_path: Path, engine: str, count: int) -> None:
     streams = [Stream(), Stream()]
-    with on(engine, tmp_path, SEED, count, network=NETWORK) as (servers, chaos):
+    with on(engine, tmp_path, SEED, count, [QUICK_ELECTIONS], network=NETWORK) as (servers, chaos):
         record = run_with_chaos(servers, chaos, [GrpcStore, HttpStore], [False, True], [*streams, BlockingQueries(), BlockingQueries()])
     check(record)
     assert too_early(record.of(DELAYED_LOCK)) == []
@@ -54,17 +55,19 @@ def test_the_real_consul_passes_too(tmp_path: Path) -> None:
     """Only with ``consistent``: a default read may miss a write for a moment after a leader was stopped. Its lock delay has gaps: it is
     checked before a command enters the log, so one that is under way when the session ends gets the lock. Without watchers: a blocking
     query goes back when a stopped leader continues."""
-    servers = Servers(tmp_path, 3, network=NETWORK, first_host=51, program=Program(["consul"]))
+    servers = servers_in(tmp_path, 3, [QUICK_ELECTIONS], network=NETWORK, first_host=51, program=Program(["consul"]))
     check(run_with_chaos(servers, Chaos(servers, SEED), [HttpStore], [True], []))
 
 
-def run_with_chaos(servers: Servers, chaos: Chaos, kinds: Sequence[type], modes: Sequence[bool], watchers: Sequence[Watcher]) -> Record:
-    stores = stores_of(servers.all, kinds)
+def run_with_chaos(servers: Site, chaos: Chaos, kinds: Sequence[type], modes: Sequence[bool], watchers: Sequence[Watcher]) -> Record:
+    stores = stores_of(servers.machines, kinds)
     with started(servers):
-        api = servers.all[0].api
-        eventually(lambda: len(api.get("/v1/catalog/nodes").json()) == len(servers.all), 30, "the nodes that sessions name are registered")
+        api = servers.machines[0].api
+        eventually(
+            lambda: len(api.get("/v1/catalog/nodes").json()) == len(servers.machines), 30, "the nodes that sessions name are registered"
+        )
         try:
-            with Baton(servers.all, stores, watchers, SEED) as baton, Clients(stores, SEED, modes) as clients:
+            with Baton(servers.machines, stores, watchers, SEED) as baton, Clients(stores, SEED, modes) as clients:
                 chaos.run(SECONDS)
                 servers.wait_for_leader()
             clients.read_all()

@@ -16,9 +16,9 @@ from rostra.client import Client
 from rostra.v1 import keys_pb2, keys_pb2_grpc
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, ROLES_APART, Fleet
 from ..deploy.previous import NoHistory, prepared_version, second_version
 from ..harness.deployment import Deployment
+from ..harness.fleet import AGENTS, ROLES_APART, Fleet
 from ..harness.http import index_of
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]

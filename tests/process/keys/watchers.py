@@ -21,8 +21,8 @@ from rostra.v1 import keys_pb2
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 from tests.support.pressure import stretched
 
-from ..consensus.servers import Server
 from ..harness.http import PLAIN
+from ..harness.machines import Machine
 from .clients import AFTER_FAILURE_S, END_LIMIT_S, Written
 from .model import Kind
 from .stores import CHANNEL_OPTIONS, Change, Store, Unanswered, Unclear, rpc_errors, seen_in
@@ -39,7 +39,7 @@ class Watcher(Protocol):
 
     number: int
 
-    def follow(self, server: Server) -> None:
+    def follow(self, server: Machine) -> None:
         """Watches through this server until it fails, and goes on from where the last one failed."""
 
     def close(self) -> None: ...
@@ -53,7 +53,7 @@ class BlockingQueries:
         self._index = 0
         self._http = httpx.Client(timeout=httpx.Timeout(3.0, read=WAIT_S), **PLAIN)
 
-    def follow(self, server: Server) -> None:
+    def follow(self, server: Machine) -> None:
         url = f"http://{server.http}/v1/kv/{BATON}?index={self._index}&wait={WAIT_S}s"
         try:
             answer = self._http.get(url)
@@ -88,7 +88,7 @@ class Stream:
     _call: grpc.Future | None = None
     _is_closed: bool = False
 
-    def follow(self, server: Server) -> None:
+    def follow(self, server: Machine) -> None:
         with grpc.insecure_channel(f"{server.host}:{server.ports.grpc}", CHANNEL_OPTIONS) as channel, rpc_errors(server.name):
             request = keys_pb2.WatchKeysRequest(with_prefix=True, after=self._position)
             self._call = KeyValueServiceStub(channel).WatchKeys(request)
@@ -144,7 +144,7 @@ def _advance(watcher: Watcher, number: int) -> None:
 class Baton:
     """Writes the baton and runs the watchers, from entering to leaving."""
 
-    def __init__(self, servers: Sequence[Server], stores: Sequence[Store], watchers: Sequence[Watcher], seed: int) -> None:
+    def __init__(self, servers: Sequence[Machine], stores: Sequence[Store], watchers: Sequence[Watcher], seed: int) -> None:
         self.number = 0
         self.problems: list[str] = []
         self._servers, self._stores, self._watchers, self._seed = servers, stores, watchers, seed

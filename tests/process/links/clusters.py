@@ -7,9 +7,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from tests.process.admission.machines import SOON_S, Machine, Site, site_in
 from tests.process.admission.split_servers import SecureSplit, load_token
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.etcd import Etcd, started
+from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
 
 from .network import Network

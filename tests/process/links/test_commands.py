@@ -13,7 +13,8 @@ import pytest
 from rostra.common.admission.invitation import read_link_invitation
 from rostra.v1 import link_pb2
 from rostra.v1.link_pb2_grpc import LinkServiceStub
-from tests.process.admission.machines import SOON_S, Machine, site_in
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
 
 from .clusters import POLICY, WEB_ADDRESS, Cluster, Pair, pair_in

@@ -20,7 +20,8 @@ from rostra.common.rpc.link_rules import LINK_METHODS, ONLY_DISCOVERY
 from rostra.common.rpc.who_may_call import ROWS
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, console_pb2, queries_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
-from tests.process.admission.machines import SOON_S, Machine
+from tests.process.harness.defaults import SOON_S
+from tests.process.harness.machines import Machine
 from tests.support.ports import free_port
 from tests.support.sizes import sized
 from tests.support.waiting import eventually

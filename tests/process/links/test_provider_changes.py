@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from rostra.common.model.admission import MAX_FORMER
-from tests.process.admission.machines import SOON_S
 from tests.process.admission.split_servers import load_token
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.http import index_of
 from tests.support.sizes import sized
 from tests.support.waiting import eventually

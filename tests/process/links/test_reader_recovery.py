@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.process.admission.machines import SOON_S
 from tests.process.admission.split_servers import load_token
+from tests.process.harness.defaults import SOON_S
 from tests.support.waiting import eventually
 
 from .clusters import Pair

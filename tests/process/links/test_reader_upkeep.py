@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.admission.machines import SOON_S
 from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.process.harness.defaults import SOON_S
 from tests.support.sizes import IS_FULL
 from tests.support.waiting import eventually
 

@@ -14,9 +14,10 @@ import pytest
 from rostra.v1 import catalog_pb2, queries_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
-from tests.process.admission.machines import SOON_S, Machine
 from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.http import index_of
+from tests.process.harness.machines import Machine
 from tests.support.waiting import eventually
 
 from .clusters import RULES, WEB_ADDRESS, Pair

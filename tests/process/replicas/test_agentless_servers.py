@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.process.admission.machines import SOON_S, site_in
 from tests.process.admission.replicas import serves, start_replica
-from tests.process.consensus.servers import Servers, started
 from tests.process.deploy.previous import NoHistory, last_version, prepared_version
 from tests.process.etcd.cluster import on_etcd
 from tests.process.harness import etcd
+from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import Deployment, dev_agent
+from tests.process.harness.machines import servers_in, site_in, started
 from tests.process.harness.replicas import Replica
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
@@ -29,10 +29,10 @@ def node_of_new_session(replica):
 
 
 def test_a_follower_forwards_and_a_session_outlives_the_leader(owned, tmp_path):
-    with started(Servers(tmp_path, network="127.60.72")) as servers:
+    with started(servers_in(tmp_path, network="127.60.72")) as servers:
         servers.wait_for_voters(3)
         leader = servers.wait_for_leader()
-        follower = next(each for each in servers.all if each is not leader)
+        follower = next(each for each in servers.machines if each is not leader)
         ports = Ports.free()
         command = ["gateway", f"-catalog={follower.host}:{follower.ports.server}", *ports.flags("http", "grpc")]
         gateway = owned(Deployment(tmp_path / "gateway", "", ports, {"gateway": command}))
@@ -64,7 +64,7 @@ def test_with_servers_of_0_6_sessions_work_and_services_get_501(owned, tmp_path)
 @pytest.mark.interop
 def test_a_check_expires_on_etcd(owned, tmp_path):
     with etcd.started(etcd.Etcd(tmp_path)) as cluster, started(on_etcd(tmp_path, cluster, count=1)) as servers:
-        (server,) = servers.all
+        (server,) = servers.machines
         replica = owned(Replica(tmp_path / "replica", f"{server.host}:{server.ports.server}"))
         replica.start()
         assert replica.api.put(REGISTER, web("200ms")).text == ""

@@ -6,11 +6,11 @@ import grpc
 import pytest
 
 from rostra.v1 import agent_pb2, agent_pb2_grpc, gossip_pb2, gossip_pb2_grpc
-from tests.process.consensus.servers import Servers, started
 from tests.process.deploy.previous import NoHistory, fifth_version, prepared_version
 from tests.process.etcd.cluster import on_etcd
 from tests.process.harness import etcd
 from tests.process.harness.deployment import dev_agent, six_processes
+from tests.process.harness.machines import servers_in, started
 from tests.process.harness.replicas import Replica
 from tests.support.waiting import eventually
 
@@ -28,8 +28,8 @@ def stats(replica):
 
 
 def test_it_outlives_the_one_server_that_it_was_given(owned, tmp_path):
-    with started(Servers(tmp_path, network="127.60.7")) as servers:
-        given = servers.all[0]
+    with started(servers_in(tmp_path, network="127.60.7")) as servers:
+        given = servers.machines[0]
         replica = owned(Replica(tmp_path / "replica", given.host, *given.ports.flags("server")))
         replica.start()
         eventually(lambda: stats(replica)["consul"]["known_servers"] == "3", 20, "it knows all servers")
@@ -87,7 +87,7 @@ def test_it_is_not_ready_with_servers_of_0_5_and_says_so(owned, tmp_path):
 @pytest.mark.interop
 def test_it_serves_a_log_on_etcd(owned, tmp_path):
     with etcd.started(etcd.Etcd(tmp_path)) as cluster, started(on_etcd(tmp_path, cluster, count=1)) as servers:
-        (server,) = servers.all
+        (server,) = servers.machines
         replica = owned(Replica(tmp_path / "replica", f"{server.host}:{server.ports.server}"))
         replica.start()
         assert members(replica) == ["s1"]

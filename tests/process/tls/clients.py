@@ -9,9 +9,8 @@ import grpc
 from grpc import aio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from tests.support.ports import Ports
+from tests.process.harness.machines import Machine, Site
 
-from ..consensus.servers import Server, Servers
 from .pki import Pki
 
 
@@ -42,23 +41,18 @@ def shown_by(pki: Pki, ca: Pki | None = None) -> grpc.ChannelCredentials:
 class started:  # noqa: N801 - it reads as a word
     """Runs a server, or a client, while it is open."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Machine) -> None:
         self._server = server
 
-    def __enter__(self) -> Server:
+    def __enter__(self) -> Machine:
         self._server.start()
         return self._server
 
     def __exit__(self, *_: object) -> None:
-        self._server.running().kill()
+        self._server.process.kill()
         self._server.api.close()
 
 
-def agent(folder: Path, three: Servers, *flags: str) -> Server:
+def agent(folder: Path, three: Site, *flags: str) -> Machine:
     """A client agent beside the servers."""
-    ports = Ports.free("127.0.0.149")
-    lan = three.all[0].ports.serf_lan
-    made = Server(folder, "client", "127.0.0.149", ports, [], 0, [])
-    made.command = ["agent", f"-data-dir={folder}/data", "-bind=127.0.0.149", "-client=127.0.0.149", "-retry-interval=1s",
-                    f"-retry-join={three.all[0].host}:{lan}", *ports.flags("http", "dns", "grpc", "serf_lan"), *flags]  # fmt: skip
-    return made
+    return Site(folder).machine("client", "-retry-interval=1s", f"-retry-join={three.machines[0].lan}", *flags, host="127.0.0.149")

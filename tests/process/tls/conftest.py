@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from ..cluster.fleet import CALM
-from ..consensus.servers import Servers
+from tests.process.harness.machines import Site, servers_in
+
 from .pki import Pki
 
 
@@ -21,10 +21,10 @@ def stranger(tmp_path_factory: pytest.TempPathFactory) -> Pki:
 
 
 @pytest.fixture(scope="module")
-def three(tmp_path_factory: pytest.TempPathFactory, pki: Pki) -> Iterator[Servers]:
+def three(tmp_path_factory: pytest.TempPathFactory, pki: Pki) -> Iterator[Site]:
     """Three servers that show each other certificates and check the names in them."""
-    flags = [pki.block("internal_rpc", more="verify_server_hostname = true"), CALM]
-    servers = Servers(tmp_path_factory.mktemp("three"), 3, flags, first_host=141)
+    flags = [pki.block("internal_rpc", more="verify_server_hostname = true")]
+    servers = servers_in(tmp_path_factory.mktemp("three"), 3, flags, first_host=141)
     try:
         servers.start()
         yield servers

@@ -19,9 +19,9 @@ from tests.support.waiting import eventually
 from tests.unit.agent.tls.pki import for_servers_only
 
 from ..conftest import Start
-from ..consensus.servers import Servers
 from ..external.targets import register, shown
 from ..harness.deployment import HOST
+from ..harness.machines import Site, servers_in
 from .clients import agent, started
 from .pki import Pki
 
@@ -41,15 +41,15 @@ def test_servers_that_ask_for_no_certificates_serve_a_client_without_one_but_not
 ) -> None:
     flags = [pki.block(more="verify_incoming = false verify_server_hostname = true"), ACL]
     for_servers_only(pki.work / "defaults-server.pem", pki.work / "consul-agent-ca-key.pem")
-    servers = Servers(tmp_path / "servers", 2, flags, first_host=171)
+    servers = servers_in(tmp_path / "servers", 2, flags, first_host=171)
     try:
         servers.start()
         with started(agent(tmp_path / "a", servers, "-node=a", only_authority(pki), ACL)) as client:
             eventually(lambda: client.api.put("/v1/kv/written", "1").status_code == 200, 30.0, "the client writes")
-            assert "TLS-Outgoing: true, TLS-Incoming: false" in client.running().output
+            assert "TLS-Outgoing: true, TLS-Incoming: false" in client.process.output
         with started(agent(tmp_path / "b", servers, "-node=b", only_authority(stranger), ACL)) as client:
-            assert "not from an authority that this agent trusts" in client.running().wait_for_line("no secure connection", 20.0)
-        address = f"{servers.all[0].host}:{servers.all[0].ports.server}"
+            assert "not from an authority that this agent trusts" in client.process.wait_for_line("no secure connection", 20.0)
+        address = f"{servers.machines[0].host}:{servers.machines[0].ports.server}"
         trust, name = grpc.ssl_channel_credentials(pki.ca_file.read_bytes()), [("grpc.ssl_target_name_override", "server.dc1.consul")]
         with grpc.secure_channel(address, trust, name) as channel, pytest.raises(grpc.RpcError) as refusal:
             consensus_pb2_grpc.ConsensusServiceStub(channel).GetConfiguration(consensus_pb2.GetConfigurationRequest(), timeout=30.0)
@@ -58,9 +58,9 @@ def test_servers_that_ask_for_no_certificates_serve_a_client_without_one_but_not
         servers.stop()
 
 
-def test_a_client_without_a_certificate_is_told_what_to_write_if_servers_ask_for_one(three: Servers, pki: Pki, tmp_path: Path) -> None:
+def test_a_client_without_a_certificate_is_told_what_to_write_if_servers_ask_for_one(three: Site, pki: Pki, tmp_path: Path) -> None:
     with started(agent(tmp_path, three, "-node=c", only_authority(pki))) as client:
-        assert "verify_incoming = false there" in client.running().wait_for_line("no secure connection", 20.0)
+        assert "verify_incoming = false there" in client.process.wait_for_line("no secure connection", 20.0)
 
 
 def accepted(port: int) -> set[str]:

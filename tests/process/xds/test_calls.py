@@ -17,7 +17,8 @@ from rostra.xds.session import MAX_NAMES
 from tests.support.waiting import eventually
 
 from ..conftest import Start
-from ..harness.deployment import FAST, HOST, TRUSTING, Deployment, Ports
+from ..harness.defaults import STABLE_LEADER
+from ..harness.deployment import HOST, TRUSTING, Deployment, Ports
 from ..tls.pki import Pki
 from .backends import Backend
 from .conftest import Dial
@@ -174,7 +175,7 @@ def test_an_agent_without_servers_serves_what_it_knows_and_lets_programs_go_on_f
 ) -> None:
     a, b, _ = backends
     ports = Ports.free()
-    command = ["agent", f"-data-dir={tmp_path / 'data'}", f"-bind={HOST}", "-node=first", *FAST, *ports.flags()]
+    command = ["agent", f"-data-dir={tmp_path / 'data'}", f"-bind={HOST}", "-node=first", STABLE_LEADER, *ports.flags()]
     first, then = Deployment(tmp_path / "first", "first", ports, {"agent": command}), f"-grpc-addr={agent.grpc_address}"
     request.addfinalizer(first.stop)
     request.addfinalizer(lambda: agent.api.deregister("node-b"))

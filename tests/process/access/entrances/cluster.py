@@ -9,11 +9,11 @@ from typing import Any, Final
 
 from rostra.v1 import command_pb2, raft_pb2
 from rostra.version import COMMAND_LEVEL
+from tests.process.harness.fleet import AGENTS, Node
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 from ....interop.access.agents import GOSSIP_KEY
-from ...cluster.fleet import AGENTS, Node
 from ...tls.pki import Pki
 from ..guarded import AGENT, DNS, ROOT, SETTINGS, Guarded
 from . import records

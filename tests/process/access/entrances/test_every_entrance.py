@@ -8,9 +8,9 @@ from collections.abc import Iterator
 import pytest
 
 from rostra.v1 import command_pb2
+from tests.process.harness.fleet import AGENTS, FORMS
 from tests.support.sizes import sized
 
-from ...cluster.fleet import AGENTS, FORMS
 from ...tls.pki import Pki
 from ..guarded import ask
 from . import methods, routes

@@ -18,24 +18,22 @@ from typing import Final
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..harness.deployment import FAST, HOST, ROLES, Deployment
-from ..harness.lan import Lan
+from .defaults import QUICK_PROMOTION, SOON_S, STABLE_LEADER
+from .deployment import HOST, ROLES, Deployment
+from .lan import Lan
+from .machines import STATUSES
 from .relay import Network
 
 AGENTS, ROLES_APART = "agents", "a process for each role"
 FORMS: Final = (AGENTS, ROLES_APART)
 
 QUICK: Final = (
-    *FAST,
+    STABLE_LEADER,
     '-hcl=performance { leave_drain_time = "1s" }',
-    '-hcl=autopilot { server_stabilization_time = "1s" }',
+    QUICK_PROMOTION,
     "-hcl=gossip_lan { suspicion_mult = 3 }",
     '-hcl=gossip_wan { probe_interval = "1s" probe_timeout = "500ms" suspicion_mult = 4 }',
 )
-CALM: Final = "-hcl=performance { raft_multiplier = 3 }"
-"""For a fleet whose tests are not about elections. A busy machine causes fewer of them, and idle agents need half the processor time."""
-START_LIMIT_S: Final = 60.0
-LEAVE_LIMIT_S: Final = 40.0
 
 
 class Node(Deployment):
@@ -61,7 +59,7 @@ class Node(Deployment):
         for process in self.running.values():
             process.send(signal.SIGCONT)
 
-    def leave(self, within_s: float = LEAVE_LIMIT_S) -> None:
+    def leave(self, within_s: float = SOON_S) -> None:
         """Ctrl-C on an agent. If the roles are apart, ``rostra leave``, which stops all of them."""
         if list(self.running) == ["agent"]:
             self.only.send(signal.SIGINT)
@@ -73,8 +71,7 @@ class Node(Deployment):
 
     def status_of(self, name: str) -> str:
         """What this node's member list says of another: alive, leaving, left, failed, or nothing."""
-        names = {0: "none", 1: "alive", 2: "leaving", 3: "left", 4: "failed"}
-        return next((names[each["Status"]] for each in self.api.get("/v1/agent/members").json() if each["Name"] == name), "")
+        return next((STATUSES[each["Status"]] for each in self.api.get("/v1/agent/members").json() if each["Name"] == name), "")
 
     def alive(self) -> set[str]:
         """Names of the members that this node sees alive."""
@@ -221,7 +218,7 @@ class Fleet:
             if name != "agent":  # a node is alive to the others as soon as one of its processes serves
                 node.wait_until_live(name)
 
-    def wait_until_whole(self, within_s: float = START_LIMIT_S) -> None:
+    def wait_until_whole(self, within_s: float = SOON_S) -> None:
         """Every node that runs sees every other alive, and each is passing in the catalog."""
         names = {node.node for node in self.nodes.values() if node.is_up}
         for node in self.nodes.values():
@@ -230,7 +227,7 @@ class Fleet:
                 eventually(lambda node=node: names <= node.passing(), within_s, f"{names} passing at {node.node}")
         eventually(lambda: all(len(server.api.get("/v1/status/peers").json()) == len(self.up) for server in self.up), within_s, "voters")
 
-    def leader(self, within_s: float = START_LIMIT_S) -> Node:
+    def leader(self, within_s: float = SOON_S) -> Node:
         """Once every running server names the same one, which runs."""
         return eventually(self._agreed_leader, within_s, "the servers agree on a leader")
 
