@@ -1,7 +1,7 @@
 """Checks that the contracts remain compatible with those of the released version: ``python proto/breaking.py [REPOSITORY]``.
 
-The released commit is ``tool.rostra.released`` in pyproject.toml; the rules are ``breaking`` in buf.yaml. Exit code 0 means that nothing is
-broken. Otherwise buf names every break, or a message says why the released contracts cannot be read.
+The released commit is the last of ``tool.rostra.releases`` in pyproject.toml; the rules are ``breaking`` in buf.yaml.
+Exit code 0 means that nothing is broken. Otherwise buf names every break, or a message says why the released contracts cannot be read.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pathlib import Path
 def released_commit(repository: Path) -> str:
     """The commit whose users this version must not break."""
     with (repository / "pyproject.toml").open("rb") as file:
-        return str(tomllib.load(file)["tool"]["rostra"]["released"])
+        return str(tomllib.load(file)["tool"]["rostra"]["releases"][-1]["commit"])
 
 
 def main(repository: Path) -> int:

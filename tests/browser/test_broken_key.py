@@ -18,7 +18,7 @@ from ..interop.access.agents import ACL, ROOT
 from ..interop.backup.snapshots import ask, consul_snapshot
 from ..interop.grpc_programs.programs import go_program, pointed, running
 from ..process.admission.secrets import init, token_in
-from ..process.deploy.previous import NoHistory, prepared_version, third_version
+from ..process.deploy.previous import NoHistory, commit_of, prepared_version
 from .conftest import HOST, visiting
 from .people import admit_operators, as_stranger, log_in, secret_of, token_of
 from .tokens import create
@@ -33,7 +33,7 @@ OPERATORS = {name: {"email": f"{name}@example.org", "email_verified": True, "gro
 def site(tmp_path: Path) -> Iterator[Site]:
     """From ``rostra init``: a server, a client with the console, and a client of 0.3."""
     try:
-        released = prepared_version(third_version())
+        released = prepared_version(commit_of("0.3.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     with site_in(tmp_path, "-retry-interval=1s") as site:

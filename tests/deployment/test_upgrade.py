@@ -23,7 +23,7 @@ from tests.support.waiting import Stopwatch, eventually
 from ..interop.patroni.members import FOLDER as PATRONI
 from ..interop.stack.isolation import BINARIES, ROOT, in_namespaces, own_folder
 from ..interop.stack.programs import QUIET
-from ..process.deploy.previous import last_version
+from ..process.deploy.previous import LAST, commit_of
 from .machines import Machine, booted, debian, link
 from .packages import ADMIN, CURL, package, wait_until_serving
 
@@ -57,7 +57,7 @@ postgresql:
 def last_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     if "ROSTRA_LAST_PACKAGE" not in os.environ:
         script = f"""
-            git -C '{ROOT}' archive {last_version()} | tar -x
+            git -C '{ROOT}' archive {commit_of(LAST)} | tar -x
             python -m build --wheel --no-isolation --outdir files
             SOURCE_DATE_EPOCH=1700000000 deploy/debian/build "$PWD/files" "$(ls files | cut -d- -f2)" '' ''
         """

@@ -15,7 +15,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from .deploy.previous import NoHistory, program_of, third_version
+from .deploy.previous import NoHistory, commit_of, program_of
 from .etcd.cluster import on_etcd
 from .harness import etcd
 from .harness.http import Api
@@ -124,7 +124,7 @@ def test_steps_and_a_new_leader_neither_stop_nor_shorten_a_lock_delay(cluster: t
 
 def test_a_log_that_is_ahead_recovers_with_the_upgrade(tmp_path: Path) -> None:
     try:
-        older = program_of(third_version(), tmp_path / "old")
+        older = program_of(commit_of("0.3.0"), tmp_path / "old")
     except NoHistory as error:
         pytest.skip(str(error))
     clock, clients_clock = Clock(tmp_path / "clock"), Clock(tmp_path / "client.clock")

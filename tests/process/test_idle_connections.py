@@ -28,7 +28,7 @@ from rostra.local.checks.docker_engine import DockerEngine
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
-from .deploy.previous import NoHistory, fifth_version, prepared_version
+from .deploy.previous import NoHistory, commit_of, prepared_version
 from .harness.defaults import SOON_S
 from .harness.etcd import Etcd, started
 from .harness.machines import site_in
@@ -146,7 +146,7 @@ def outlast_the_firewall():
 @pytest.fixture
 def scene(tmp_path):
     try:
-        released = prepared_version(fifth_version())
+        released = prepared_version(commit_of("0.5.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     with ExitStack() as stack:

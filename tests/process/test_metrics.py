@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.waiting import eventually
 
-from .deploy.previous import NoHistory, last_version, prepared_version
+from .deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from .harness.deployment import HOST, ROLES, Deployment, durable_agent
 from .harness.http import PLAIN
 
@@ -60,7 +60,7 @@ def test_no_metric_of_the_last_release_has_lost_its_name(tmp_path):
     # With a first index, both load a snapshot. JSON has no lastRestoreDuration before that.
     old, new = (durable_agent(tmp_path / name, "-hcl=raft_first_index = 1000") for name in ("old", "new"))
     try:
-        old.program = prepared_version(last_version())
+        old.program = prepared_version(commit_of(LAST))
     except NoHistory as reason:
         pytest.skip(str(reason))
     try:

@@ -10,7 +10,7 @@ import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from ..process.deploy.previous import ROOT, SOURCES, last_version
+from ..process.deploy.previous import LAST, ROOT, SOURCES, commit_of
 from .sets import FURTHER, STEADY
 
 HERE = Path(__file__).parent
@@ -47,7 +47,7 @@ def main():
     parser.add_argument("--commit", help="the release; by default the last one")
     parser.add_argument("--all", action="store_true", help="also the tests that CI leaves out")
     options, for_pytest = parser.parse_known_args()
-    name = options.commit or last_version()
+    name = options.commit or commit_of(LAST)
     commit = subprocess.check_output(["git", "-C", ROOT, "rev-parse", "--verify", f"{name}^{{commit}}"], text=True).strip()
     exceptions = tomllib.loads((HERE / "exceptions.toml").read_text()).get(commit[:8], {})
     with TemporaryDirectory() as folder:

@@ -30,7 +30,7 @@ def test_a_message_is_empty_only_as_a_request_without_parameters_or_a_bare_succe
 def released(tmp_path: Path) -> Path:
     """A repository with our contracts, whose only commit is named as the released one."""
     shutil.copytree(PROTO, tmp_path / "proto", ignore=shutil.ignore_patterns("*.py", "*.pyi", "__pycache__"))
-    (tmp_path / "pyproject.toml").write_text('[tool.rostra]\nreleased = "HEAD"\n')
+    (tmp_path / "pyproject.toml").write_text('[tool.rostra]\nreleases = [{ commit = "HEAD" }]\n')
     git = ["git", "-C", str(tmp_path), "-c", "user.name=t", "-c", "user.email=t@example.com", "-c", "commit.gpgsign=false"]
     for command in (["init", "-q"], ["add", "proto"], ["commit", "-q", "-m", "first"]):
         subprocess.run([*git, *command], check=True, capture_output=True)
@@ -57,7 +57,7 @@ def test_a_contract_that_breaks_the_released_one_is_refused_and_one_that_adds_is
 
 
 def test_without_the_released_commit_the_check_fails_and_says_why(released: Path) -> None:
-    (released / "pyproject.toml").write_text('[tool.rostra]\nreleased = "0123456"\n')
+    (released / "pyproject.toml").write_text('[tool.rostra]\nreleases = [{ commit = "0123456" }]\n')
     done = breaking(released)
     assert done.returncode == 1
     assert "the released commit 0123456 cannot be read" in done.stderr

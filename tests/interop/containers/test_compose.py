@@ -8,11 +8,11 @@ import re
 import shutil
 import subprocess
 import sys
-import tomllib
 from collections.abc import Callable
 
 import pytest
 
+from tests.process.deploy.previous import RELEASES
 from tests.support.sizes import IS_FULL
 from tests.support.waiting import eventually
 
@@ -59,7 +59,7 @@ def test_a_cluster_is_closed_and_survives_new_addresses(name: str) -> None:
 @with_image
 def test_the_volumes_of_an_open_cluster_are_left_alone_and_its_backup_moves() -> None:
     file = image.DOCKER / "compose.yaml"
-    released = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["rostra"]["third_released"]
+    released = RELEASES["0.3.0"]
     shown = subprocess.run(["git", "show", f"{released}:deploy/docker/compose.yaml"], cwd=ROOT, capture_output=True, text=True, check=False)
     if shown.returncode != 0:
         pytest.skip("needs git's history")

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from rostra.version import VERSION
-from tests.process.deploy.previous import NoHistory, last_version
+from tests.process.deploy.previous import LAST, NoHistory, commit_of
 from tests.support.proxies import with_proxies
 from tests.support.sizes import IS_FULL
 from tests.support.waiting import eventually
@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds two images: needs T
 def release():
     """Returns a checkout of the last release. Its own build script has made ``image.tar`` in it."""
     try:
-        commit = last_version()
+        commit = commit_of(LAST)
     except NoHistory as error:
         pytest.skip(str(error))
 

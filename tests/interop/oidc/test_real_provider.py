@@ -24,7 +24,7 @@ from tests.support.waiting import eventually
 
 from ...browser.chromium import chromium, find_browser
 from ...process.access.guarded import ROOT, SETTINGS, Guarded, ask, wait_for_agents
-from ...process.deploy.previous import NoHistory, fourth_version, prepared_version, third_version
+from ...process.deploy.previous import NoHistory, commit_of, prepared_version
 from ...process.deploy.replacing import replace
 from ...process.harness.http import index_of
 from ...process.harness.program import Program, prepared_rostra, this_rostra
@@ -81,7 +81,7 @@ class Company:
 @pytest.fixture(scope="module")
 def company(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Company]:
     try:
-        old = prepared_version(third_version())
+        old = prepared_version(commit_of("0.3.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     port = free_port()
@@ -93,7 +93,7 @@ def company(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Company]:
             wait_for_agents(fleet)
             method = {"Name": "company", "Type": "oidc", "Config": provider.config()}
             found = Company(fleet, provider, port, [server.api.put("/v1/acl/auth-method", method) for server in fleet.servers])
-            replace(prepared_version(fourth_version()), second)
+            replace(prepared_version(commit_of("0.4.0")), second)
             eventually(lambda: first.api.put("/v1/acl/auth-method", method).raise_for_status(), 60, "all servers know the type")
             first.api.put("/v1/acl/policy", {"Name": "ops", "Rules": 'key_prefix "" { policy = "write" }'}).raise_for_status()
             found.set_method("company")
@@ -260,7 +260,7 @@ def test_the_command_shows_a_refusal_of_the_provider_and_writes_no_file(company:
 def test_servers_and_commands_of_version_0_4_work_with_new_ones(company: Company, tmp_path: Path) -> None:
     assert [(token["Name"], "Account" in token) for token in company.beside_0_4] == [(ADA, False)] * 2
     assert re.search(f"the agent has version 0.4.*\nLogged in as {ADA} until ", company.said_at_0_4)
-    log_in_by_command(company, tmp_path, program=prepared_version(fourth_version()))
+    log_in_by_command(company, tmp_path, program=prepared_version(commit_of("0.4.0")))
     assert name_in(company, tmp_path) == ADA
 
 
@@ -300,7 +300,7 @@ def test_the_account_of_an_author_outlives_the_token_and_a_restore(other: Compan
         eventually(lambda read=place: eve["Account"] in read(), 20, "the account is recorded")
     for verb in ("save", "restore"):
         server.cli("snapshot", verb, str(tmp_path / "backup"))
-    old = prepared_version(fourth_version())
+    old = prepared_version(commit_of("0.4.0"))
     subprocess.run([*old.command, "snapshot", "inspect", tmp_path / "backup"], env=old.environment_in(tmp_path), timeout=60, check=True)
     authors = [each["Author"] for each in server.api.get("/v1/kv-history/kept/key").json()["Versions"]]
     assert [(each["Name"], each["Account"]) for each in authors] == [(each["Name"], each["Account"]) for each in (eve, ada)]

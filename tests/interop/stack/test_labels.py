@@ -9,7 +9,7 @@ import pytest
 from tests.support.sizes import IS_FULL, sized
 from tests.support.waiting import eventually
 
-from ...process.deploy.previous import NoHistory, fifth_version, fourth_version, program_of
+from ...process.deploy.previous import NoHistory, commit_of, program_of
 from ...process.harness.program import Program, this_rostra
 from . import label_cases as forms
 from .isolation import isolated, own_folder
@@ -29,7 +29,7 @@ TWO_PROJECTS = written((), (forms.with_password,))
 
 def released() -> Program:
     try:
-        return program_of(fourth_version(), own_folder() / "released")
+        return program_of(commit_of("0.4.0"), own_folder() / "released")
     except NoHistory as reason:
         pytest.skip(str(reason))
 
@@ -130,7 +130,7 @@ def test_guessed_names_route_as_with_both_released_versions() -> None:
     """The third machine has version 0.5. Traefik's own file uses the names of both versions."""
     judge, engine = Judge(), StandIn(own_folder(), machines=3)
     try:
-        fifth = program_of(fifth_version(), own_folder() / "fifth")
+        fifth = program_of(commit_of("0.5.0"), own_folder() / "fifth")
     except NoHistory as reason:
         pytest.skip(str(reason))
 

@@ -18,7 +18,7 @@ from rostra.v1 import agent_pb2, agent_pb2_grpc, consensus_pb2_grpc, gossip_pb2,
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, prepared_version, second_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment, core_and_edge, six_processes
 from ..harness.fleet import AGENTS, Fleet
 from ..harness.http import PLAIN, index_of
@@ -274,7 +274,7 @@ def test_the_token_reaches_another_datacenter_from_one_without_access_control(tm
 
 def test_with_servers_of_the_last_version_the_token_still_decides(tmp_path: Path) -> None:
     try:
-        released = prepared_version(second_version())
+        released = prepared_version(commit_of("0.2.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     fleet = Mixed(tmp_path, 165, ON, servers=1, has_audit=False)

@@ -17,7 +17,7 @@ import pytest
 from rostra.v1 import acl_pb2, acl_pb2_grpc, keys_pb2, keys_pb2_grpc
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, prepared_version, second_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment, dev_agent, durable_agent, six_processes
 from ..harness.fleet import AGENTS, QUICK, Fleet
 from ..harness.program import Program, prepared_rostra, this_rostra
@@ -33,7 +33,7 @@ DENIED, INVALID = grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARG
 @pytest.fixture(scope="module")
 def released() -> Program:
     try:
-        return prepared_version(second_version())
+        return prepared_version(commit_of("0.2.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
 

@@ -16,7 +16,7 @@ from rostra.v1 import consensus_pb2, raft_pb2
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, prepared_version, second_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..etcd.cluster import on_etcd
 from ..harness import etcd
 from ..harness.http import Api
@@ -86,7 +86,7 @@ def pki(tmp_path_factory: pytest.TempPathFactory) -> Pki:
 @pytest.fixture(scope="module")
 def old() -> Program:
     try:
-        return prepared_version(second_version())
+        return prepared_version(commit_of("0.2.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
 

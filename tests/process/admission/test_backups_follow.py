@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
@@ -53,7 +53,7 @@ def test_a_total_loss_directly_after_changes_loses_none_of_them(tmp_path: Path) 
 
 def test_a_server_of_the_released_version_reads_the_tag_and_is_named(tmp_path: Path) -> None:
     try:
-        released = prepared_version(fourth_version())
+        released = prepared_version(commit_of("0.4.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     with site_in(tmp_path) as site:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.process.admission.secrets import init, token_in
-from tests.process.deploy.previous import NoHistory, fifth_version, last_version, prepared_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.http import index_of
 from tests.process.harness.machines import site_in
@@ -21,9 +21,9 @@ LOST_S = sized(0, full=600)
 """The holders write at least so long after the last backup."""
 
 
-def released(version=fifth_version):
+def released(version="0.5.0"):
     try:
-        return prepared_version(version())
+        return prepared_version(commit_of(version))
     except NoHistory as error:
         pytest.skip(str(error))
 
@@ -106,7 +106,7 @@ def test_a_backup_that_is_ahead_of_the_clock_is_no_reason_to_fall(tmp_path: Path
 def test_a_cluster_with_large_indexes_upgrades_and_recovers_twice_from_its_backup(tmp_path: Path) -> None:
     with site_in(tmp_path) as site:
         present, store, file = site.program, Store(), str(tmp_path / "last.snap")
-        site.program = released(last_version)
+        site.program = released("0.6.0")
         old = site.first("old")
         store.is_written_by_holder(old, "saved", site.token)
         assert store.highest["fence of saved"] > 10**12
@@ -136,7 +136,7 @@ def test_a_restore_works_beside_a_server_that_cannot_jump(tmp_path: Path, older_
 
         together = ["-bootstrap-expect=2"] if older_server == "bootstraps" else []
         new = site.machine("new").start("-node-id=00000000-0000-4000-8000-000000000001", *(together or ["-bootstrap"]))
-        site.program = released(last_version)
+        site.program = released("0.6.0")
         old = site.machine("old").start(f"-retry-join={new.host}", *together).serves()
         site.program = present
         done = new.run("snapshot", "restore", file)

@@ -14,7 +14,7 @@ from tests.process.harness.deployment import ROLES
 from tests.process.harness.machines import Machine, site_in
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, prepared_version, third_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 
 IMPATIENT = '-hcl=performance { rpc_hold_timeout = "2s" }'
 KEY, OTHER = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
@@ -54,7 +54,7 @@ def test_a_removed_client_is_not_served_with_any_token_and_gets_no_key(tmp_path:
 
 def test_a_client_of_version_0_3_gets_keys_and_passes_none_on(tmp_path: Path) -> None:
     try:
-        released = prepared_version(third_version())
+        released = prepared_version(commit_of("0.3.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     with site_in(tmp_path) as site:

@@ -15,7 +15,7 @@ from rostra.client import errors
 from rostra.client.sync import Client
 from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.v1 import keys_pb2, keys_pb2_grpc
-from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine, Site, site_in
 from tests.process.harness.program import prepared_rostra
@@ -92,7 +92,7 @@ def test_a_failure_reaches_dns_whatever_became_of_the_token(tmp_path: Path) -> N
 
 def test_an_instance_leaves_if_a_server_of_the_released_version_refuses_its_failure(tmp_path: Path) -> None:
     try:
-        released = prepared_version(fourth_version())
+        released = prepared_version(commit_of("0.4.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     with cluster(tmp_path, server_program=released) as (_, server, client):

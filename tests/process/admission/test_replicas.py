@@ -7,7 +7,7 @@ import signal
 import httpx
 import pytest
 
-from tests.process.deploy.previous import NoHistory, fifth_version, prepared_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import site_in
 from tests.support.ports import free_port
@@ -93,7 +93,7 @@ def test_replicas_wait_for_the_restore_of_a_lost_cluster_and_sign_off(tmp_path):
 
 def test_a_replica_waits_until_the_last_server_of_version_0_5_is_upgraded(tmp_path):
     try:
-        older = prepared_version(fifth_version())
+        older = prepared_version(commit_of("0.5.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     with site_in(tmp_path) as site:

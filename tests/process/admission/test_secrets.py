@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from tests.process.deploy.previous import NoHistory, prepared_version, third_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.deployment import ROLES
 from tests.process.harness.machines import Machine, site_in
@@ -135,7 +135,7 @@ def test_six_processes_follow_both_changes_and_a_refused_client_says_so(tmp_path
 @pytest.mark.timeout(600)
 def test_a_client_of_version_0_3_gets_the_keys_by_gossip_and_the_authority_when_it_renews(tmp_path: Path) -> None:
     try:
-        released = prepared_version(third_version())
+        released = prepared_version(commit_of("0.3.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     with site_in(tmp_path, PATIENT, '-hcl=certificate_lifetime = "24s"') as site:

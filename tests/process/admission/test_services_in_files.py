@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from rostra.common.admission.invitation import read_invitation
-from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
@@ -79,7 +79,7 @@ def test_a_node_registers_what_its_policies_permit(site: Site) -> None:
 
 def test_policies_during_an_upgrade_from_the_last_release(tmp_path: Path) -> None:
     try:
-        released = prepared_version(fourth_version())
+        released = prepared_version(commit_of("0.4.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     with site_in(tmp_path) as site:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.deploy.previous import NoHistory, fourth_version, prepared_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.lan import reason_against
 from tests.process.harness.machines import Machine, Site, site_on_lan
@@ -41,7 +41,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 def first_program(request: pytest.FixtureRequest) -> Program:
     """The version that makes the cluster."""
     try:
-        return prepared_rostra() if request.param == "new" else prepared_version(fourth_version())
+        return prepared_rostra() if request.param == "new" else prepared_version(commit_of("0.4.0"))
     except NoHistory as error:
         pytest.skip(str(error))
 

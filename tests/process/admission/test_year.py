@@ -10,7 +10,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.process.deploy.previous import NoHistory, prepared_version, third_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.etcd import Etcd, Files, started
 from tests.process.harness.lan import reason_against
@@ -81,7 +81,7 @@ def test_a_cluster_of_rostra_init_lives_through_its_first_year(site: Site, engin
 def test_a_cluster_of_version_0_3_is_upgraded_and_does_the_same(site: Site) -> None:
     """``web`` and ``stolen`` keep the old version. Such a client gets a new authority only when it renews, so it does that often."""
     try:
-        old = prepared_version(third_version())
+        old = prepared_version(commit_of("0.3.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     site.flags += ['-hcl=certificate_lifetime = "60s"']

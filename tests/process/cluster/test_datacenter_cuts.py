@@ -14,7 +14,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, fourth_version, prepared_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.etcd import Etcd, Member
 from ..harness.fleet import AGENTS, ROLES_APART, Fleet
 from ..harness.lan import NOBODY, Lan, reason_against
@@ -39,7 +39,7 @@ def joined(folder, *, form=AGENTS, on_etcd=False, older=()):
     if reason := reason_against():
         pytest.skip(reason)
     try:
-        released = prepared_version(fourth_version()) if older else None
+        released = prepared_version(commit_of("0.4.0")) if older else None
     except NoHistory as error:
         pytest.skip(str(error))
     with Lan([*EAST, *WEST]).running() as lan, contextlib.ExitStack() as stack:

@@ -127,10 +127,10 @@ def test_a_server_that_hears_of_a_copy_first_lists_the_original(machines: Machin
     until_only(late, first, FIRST)
 
 
-@pytest.mark.parametrize("release", [previous.third_version, previous.second_version])
+@pytest.mark.parametrize("release", ["0.3.0", "0.2.0"])
 def test_a_namesake_of_a_released_version_changes_nothing_not_even_by_leaving(machines: Machines, release) -> None:
     try:
-        version = release()
+        version = previous.commit_of(release)
     except previous.NoHistory as why:
         pytest.skip(str(why))
     server = machines.start("s1", 1, "s1", {}, server=True)
@@ -140,7 +140,7 @@ def test_a_namesake_of_a_released_version_changes_nothing_not_even_by_leaving(ma
     second = machines.start("web1", 3, "empty", SECOND, version=version)
     eventually(lambda: "refuses removal of service 'db'" in second.output, SOON_S, "its removals are refused too")
     eventually(lambda: has_trouble(server, "namesake"), SOON_S, "the server names it")
-    if release is previous.third_version:  # both leave in the same way, and it takes seconds
+    if release == "0.3.0":  # both leave in the same way, and it takes seconds
         second.leave()
     assert server.api.get("/v1/catalog/node/web1").json() == before
     until_only(server, first, FIRST)

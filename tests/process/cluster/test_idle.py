@@ -14,7 +14,7 @@ import pytest
 from tests.process.harness.fleet import AGENTS, Fleet
 from tests.support.waiting import eventually
 
-from ..deploy.previous import ROOT, NoHistory, program_of, third_version
+from ..deploy.previous import ROOT, NoHistory, commit_of, program_of
 from ..tls.pki import Pki
 from .recorder import ACTIVE, IDLE, Recorder, recording
 
@@ -116,7 +116,7 @@ def test_an_agent_finds_other_datacenters_through_a_server_of_version_0_3(tmp_pa
     client, far = one.add_client("c1"), two.servers[0]
     with two.running():
         try:
-            one.servers[0].program = program_of(third_version(), tmp_path / "old")
+            one.servers[0].program = program_of(commit_of("0.3.0"), tmp_path / "old")
         except NoHistory as reason:
             pytest.skip(str(reason))
         with one.running():

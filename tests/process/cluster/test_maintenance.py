@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, prepared_version, second_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.machines import Machine, Site, servers_in, started
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
@@ -140,7 +140,7 @@ def test_maintenance_from_elsewhere_is_that_of_the_node(cluster: Cluster) -> Non
 
 def test_an_agent_of_the_last_release_is_named_as_the_obstacle(cluster: Cluster) -> None:
     try:
-        old = prepared_version(second_version())
+        old = prepared_version(commit_of("0.2.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     host, first = "127.0.34.51", cluster.first

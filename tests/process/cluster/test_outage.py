@@ -19,7 +19,7 @@ def test_an_outage_brings_back_no_former_primary(tmp_path, is_released):
     server, client = fleet.servers[0], fleet.add_client("c1")
     if is_released:
         try:
-            server.program = previous.prepared_version(previous.fifth_version())
+            server.program = previous.prepared_version(previous.commit_of("0.5.0"))
         except previous.NoHistory as reason:
             pytest.skip(str(reason))
 

@@ -12,7 +12,7 @@ import pytest
 from tests.process.harness.fleet import AGENTS, ROLES_APART, Fleet, Node
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, prepared_version, second_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -57,7 +57,7 @@ def test_after_a_power_cut_the_dead_are_critical_and_replaceable_and_the_living_
             shutil.rmtree(node.folder / "data" / "gossip")
         living.commands = {"agent": [each for each in living.commands["agent"] if not each.startswith("-retry-join")]}
         with contextlib.suppress(NoHistory):
-            living.program = prepared_version(second_version())
+            living.program = prepared_version(commit_of("0.2.0"))
         living.bring_back("agent")
         first.start_one("agent")
         second.start_one("agent")

@@ -178,7 +178,7 @@ def test_a_catalog_that_outlives_its_consensus_starts_over_and_so_do_all_that_re
 
 def test_a_client_agent_of_the_released_version_is_made_to_drop_its_views(tmp_path: Path) -> None:
     try:
-        program = previous.prepared_version(previous.second_version())
+        program = previous.prepared_version(previous.commit_of("0.2.0"))
     except previous.NoHistory as reason:
         pytest.skip(str(reason))
     with scene_in(tmp_path, AGENTS, prepare=lambda client: setattr(client, "program", program)) as scene:

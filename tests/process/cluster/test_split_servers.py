@@ -12,7 +12,7 @@ import pytest
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, fifth_version, prepared_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment
 from ..harness.etcd import Etcd, started
 from ..harness.split import PARTS
@@ -30,7 +30,7 @@ def site(tmp_path):
 @pytest.fixture
 def version_0_5():
     try:
-        return prepared_version(fifth_version())
+        return prepared_version(commit_of("0.5.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
 

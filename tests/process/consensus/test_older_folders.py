@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
 
-from ..deploy.previous import NoHistory, fifth_version, fourth_version, last_version, program_of, second_version, third_version
+from ..deploy.previous import NoHistory, commit_of, program_of, since
 
 pytestmark = pytest.mark.process
 
@@ -41,10 +41,10 @@ def write_and_crash(folder: Path, environment: Mapping[str, str]) -> int:
     return int(done.stdout)
 
 
-@pytest.mark.parametrize("version", [second_version, third_version, fourth_version, fifth_version, last_version])
-def test_each_version_finds_what_the_other_left_in_the_journal(tmp_path: Path, version: Callable[[], str]) -> None:
+@pytest.mark.parametrize("version", since("0.2.0"))
+def test_each_version_finds_what_the_other_left_in_the_journal(tmp_path: Path, version: str) -> None:
     try:
-        older = program_of(version(), tmp_path / "code").environment
+        older = program_of(commit_of(version), tmp_path / "code").environment
     except NoHistory as reason:
         pytest.skip(str(reason))
     assert [write_and_crash(tmp_path / "log", each) for each in (older, {}, older, {})] == [0, 10, 20, 30]

@@ -1,4 +1,4 @@
-"""The released version, from the history of this repository (``tool.rostra.released`` in pyproject.toml)."""
+"""The released versions, from the history of this repository (``tool.rostra.releases`` in pyproject.toml)."""
 
 from __future__ import annotations
 
@@ -22,44 +22,24 @@ START: Final = (
     "import sys; sys.path[:] = [path for path in sys.path if path not in {ours!r}]; from rostra.cli.main import main; sys.exit(main())"
 )
 LIMIT_S: Final = 60.0
+RELEASES: Final = {
+    each["version"]: each["commit"] for each in tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["rostra"]["releases"]
+}
+LAST: Final = list(RELEASES)[-1]
 
 
 class NoHistory(Exception):
     """Says why the released version cannot be had here."""
 
 
-def last_version() -> str:
-    """The released commit. Raises ``NoHistory`` if this repository does not have it."""
-    return _commit("released")
+def since(version: str) -> list[str]:
+    """Returns this release and all later ones."""
+    return list(RELEASES)[list(RELEASES).index(version) :]
 
 
-def fifth_version() -> str:
-    """The commit of 0.5.0. Raises ``NoHistory`` if this repository does not have it."""
-    return _commit("fifth_released")
-
-
-def fourth_version() -> str:
-    """The commit of 0.4.0. Raises ``NoHistory`` if this repository does not have it."""
-    return _commit("fourth_released")
-
-
-def third_version() -> str:
-    """The commit of 0.3.0. Raises ``NoHistory`` if this repository does not have it."""
-    return _commit("third_released")
-
-
-def second_version() -> str:
-    """The commit of 0.2.0. Raises ``NoHistory`` if this repository does not have it."""
-    return _commit("second_released")
-
-
-def first_version() -> str:
-    """The commit of the first release. Raises ``NoHistory`` if this repository does not have it."""
-    return _commit("first_released")
-
-
-def _commit(key: str) -> str:
-    name = str(tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["rostra"][key])
+def commit_of(version: str) -> str:
+    """Returns the commit of a release. Raises ``NoHistory`` if this repository does not have it."""
+    name = RELEASES[version]
     if _git("cat-file", "-e", f"{name}^{{commit}}").returncode != 0:
         raise NoHistory(f"the released commit {name} is not in this repository")
     return name

@@ -26,7 +26,7 @@ from tests.support.waiting import eventually
 from ..harness.http import PLAIN
 from ..harness.program import Program, prepared_rostra, this_rostra
 from .moving import Server, agreed_leader
-from .previous import last_version, program_of
+from .previous import LAST, commit_of, program_of
 
 WRITE_LIMIT_S = 15.0
 """Longer than a server holds a write while there is no leader (7 s)."""
@@ -183,7 +183,7 @@ def main() -> int:
     parser.add_argument("-writers", type=int, default=3)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
-        old = Program([os.path.abspath(options.old)]) if options.old else program_of(last_version(), Path(folder) / "old")
+        old = Program([os.path.abspath(options.old)]) if options.old else program_of(commit_of(LAST), Path(folder) / "old")
         load = restart_all(Path(folder), old, this_rostra(), writers=options.writers)
     print(f"{len(load.acknowledged)} writes acknowledged, {len(load.failed)} failed, the slowest took {load.slowest_s:.2f} s")
     for line in load.failed:

@@ -12,7 +12,7 @@ from tests.support.waiting import eventually
 from ...unit.common.backup.consul_files import consuls_file, key
 from ..harness.fleet import AGENTS, Fleet
 from ..harness.program import prepared_rostra
-from .previous import NoHistory, prepared_version, second_version
+from .previous import NoHistory, commit_of, prepared_version
 
 pytestmark = pytest.mark.process
 
@@ -25,7 +25,7 @@ def is_in_consuls_format(file: Path) -> bool:
 
 def test_a_cluster_of_both_versions_saves_and_restores_or_says_why_not(tmp_path: Path) -> None:
     try:
-        released, this = prepared_version(second_version()), prepared_rostra()
+        released, this = prepared_version(commit_of("0.2.0")), prepared_rostra()
     except NoHistory as reason:
         pytest.skip(str(reason))
     fleet = Fleet(tmp_path, AGENTS, block=176)

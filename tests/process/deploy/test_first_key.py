@@ -19,7 +19,7 @@ from tests.support.waiting import eventually
 from ..consensus.upgrades import assert_same_states, nodes, propose, roll
 from ..harness.machines import Machine, servers_in, started
 from ..harness.program import prepared_rostra
-from .previous import NoHistory, first_version, program_of
+from .previous import NoHistory, commit_of, program_of
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -44,7 +44,7 @@ def register_program(server: Machine) -> grpc.StatusCode:
 
 def test_the_first_key_waits_for_the_last_old_server(tmp_path: Path) -> None:
     try:
-        old = program_of(first_version(), tmp_path / "old")
+        old = program_of(commit_of("0.1.0"), tmp_path / "old")
     except NoHistory as reason:
         pytest.skip(str(reason))
     command = command_to_proto(KeyOperation(KeyVerb.SET, b"first", b"key"), b"1")

@@ -23,7 +23,7 @@ from ..harness.names import Resolver
 from ..harness.program import Program, prepared_rostra
 from ..tls.pki import Pki
 from .moving import Server
-from .previous import NoHistory, prepared_version, second_version
+from .previous import NoHistory, commit_of, prepared_version
 from .rolling import FIRST_HOST, SETTLED_S, Rolling, Writers
 
 pytestmark = pytest.mark.process
@@ -38,7 +38,7 @@ NOBODY = {"X-Consul-Token": ""}
 @pytest.fixture(scope="module")
 def old() -> Program:
     try:
-        return prepared_version(second_version())
+        return prepared_version(commit_of("0.2.0"))
     except NoHistory as error:
         pytest.skip(str(error))
 

@@ -15,7 +15,7 @@ from tests.process.harness.fleet import AGENTS, Fleet
 from tests.support.waiting import eventually
 
 from ..long_lists import LIMIT_S, add_instances, check_long_lists, wide_node
-from .previous import SHARED, NoHistory, fourth_version, prepared_version
+from .previous import SHARED, NoHistory, commit_of, prepared_version
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 def nodes(tmp_path_factory):
     """The datacenter ``new`` has a server of this version and a released client agent, and ``old`` the reverse."""
     try:
-        released = prepared_version(fourth_version())
+        released = prepared_version(commit_of("0.4.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     folder = tmp_path_factory.mktemp("lists")

@@ -14,7 +14,7 @@ from ..consensus.upgrades import roll
 from ..harness.http import index_of
 from ..harness.machines import Machine, servers_in, started
 from ..harness.program import prepared_rostra
-from .previous import NoHistory, prepared_version, second_version
+from .previous import NoHistory, commit_of, prepared_version
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -39,7 +39,7 @@ def author(server: Machine, name: str) -> str:
 
 def test_newer_fields_wait_for_the_last_old_server(tmp_path: Path) -> None:
     try:
-        old = prepared_version(second_version())
+        old = prepared_version(commit_of("0.2.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     servers = servers_in(tmp_path, 3, first_host=78)

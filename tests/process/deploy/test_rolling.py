@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ..harness.program import prepared_rostra
-from .previous import NoHistory, last_version, prepared_version
+from .previous import LAST, NoHistory, commit_of, prepared_version
 from .rolling import Writers, restart_all
 
 pytestmark = pytest.mark.process
@@ -19,7 +19,7 @@ def test_three_servers_are_replaced_without_a_failed_write(tmp_path: Path) -> No
 
 def test_the_last_version_is_replaced_by_this_one_without_a_failed_write(tmp_path: Path) -> None:
     try:
-        version = last_version()
+        version = commit_of(LAST)
     except NoHistory as error:
         pytest.skip(str(error))
     old = prepared_version(version)

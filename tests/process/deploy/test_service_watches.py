@@ -11,7 +11,7 @@ from tests.process.harness.fleet import AGENTS, Fleet
 from tests.support.waiting import eventually
 
 from ..long_lists import LIMIT_S
-from .previous import NoHistory, last_version, prepared_version
+from .previous import NoHistory, commit_of, prepared_version
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 def nodes(tmp_path_factory):
     """The datacenter ``new`` has a server of this version and a released client agent, and ``old`` the reverse."""
     try:
-        released = prepared_version(last_version())
+        released = prepared_version(commit_of("0.6.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     directory = tmp_path_factory.mktemp("watches")

@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 from ...unit.common.backup.consul_files import consuls_file, key
 from ..harness.fleet import AGENTS, Fleet, Node
 from ..harness.program import prepared_rostra
-from .previous import NoHistory, fifth_version, fourth_version, last_version, prepared_version, third_version
+from .previous import NoHistory, commit_of, prepared_version, since
 from .replacing import SOON_S, replace
 
 pytestmark = pytest.mark.process
@@ -33,10 +33,10 @@ def work(fleet: Fleet, client: Node, stage: str) -> None:
         eventually(lambda at=server: {stage, "passing-by"} & at.api.get("/v1/catalog/services?stale").json().keys() == {stage}, SOON_S)
 
 
-@pytest.mark.parametrize("version", [third_version, fourth_version, fifth_version, last_version])
+@pytest.mark.parametrize("version", since("0.3.0"))
 def test_there_and_back(tmp_path: Path, version) -> None:
     try:
-        old, new = prepared_version(version()), prepared_rostra()
+        old, new = prepared_version(commit_of(version)), prepared_rostra()
     except NoHistory as reason:
         pytest.skip(str(reason))
     fleet = Fleet(tmp_path, AGENTS, block=233)

@@ -6,14 +6,13 @@ import contextlib
 import json
 import random
 import shutil
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, last_version, prepared_version, second_version
+from ..deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from ..harness import machines
 from ..harness.etcd import NETWORK as ETCD_NETWORK
 from ..harness.etcd import Etcd, Files, started
@@ -89,10 +88,10 @@ def test_a_small_etcd_takes_twice_its_quota_and_a_full_one_is_still_read(tmp_pat
         store(server, "again")
 
 
-@pytest.mark.parametrize("version", [second_version, last_version])
-def test_servers_of_a_release_and_of_this_version_share_a_log_and_its_snapshots(tmp_path: Path, version: Callable[[], str]) -> None:
+@pytest.mark.parametrize("version", ["0.2.0", LAST])
+def test_servers_of_a_release_and_of_this_version_share_a_log_and_its_snapshots(tmp_path: Path, version: str) -> None:
     try:
-        released = prepared_version(version())
+        released = prepared_version(commit_of(version))
     except NoHistory as reason:
         pytest.skip(str(reason))
     rng = random.Random(1)

@@ -15,7 +15,7 @@ from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
 from ..consensus.upgrades import roll
-from ..deploy.previous import NoHistory, prepared_version, third_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness import etcd
 from ..harness.deployment import Deployment
 from ..harness.http import Api, index_of
@@ -124,7 +124,7 @@ def use_through_an_old_client(servers: Site, old: Program, folder: Path) -> None
 
 def test_servers_agree_after_an_upgrade_kills_a_snapshot_and_a_restore(tmp_path: Path) -> None:
     try:
-        old = prepared_version(third_version())
+        old = prepared_version(commit_of("0.3.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     servers = servers_in(tmp_path, 3, [SNAPSHOTS], network=NETWORK)

@@ -16,7 +16,7 @@ from rostra.client import Client
 from rostra.v1 import keys_pb2, keys_pb2_grpc
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, prepared_version, second_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment
 from ..harness.fleet import AGENTS, ROLES_APART, Fleet
 from ..harness.http import index_of
@@ -136,7 +136,7 @@ def test_a_large_value_reaches_another_datacenter_with_a_process_for_each_role(f
 
 def test_the_released_version_is_never_sent_what_it_cannot_take(tmp_path: Path) -> None:
     try:
-        released = prepared_version(second_version())
+        released = prepared_version(commit_of("0.2.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     fleet = Fleet(tmp_path, AGENTS, block=173, servers=1)

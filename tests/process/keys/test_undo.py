@@ -21,7 +21,7 @@ from rostra.cli.main import main
 from rostra.client import BadSetting, Client, Conflict, sync
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, prepared_version, third_version
+from ..deploy.previous import NoHistory, commit_of, prepared_version
 from ..harness.deployment import Deployment, dev_agent
 
 pytestmark = pytest.mark.process
@@ -385,7 +385,7 @@ async def test_the_async_client_takes_indexes_and_times(closed: Deployment, kv: 
 def test_an_agent_of_version_0_3_is_not_taken_for_an_empty_history(kv: Kv, tmp_path: Path) -> None:
     old = dev_agent(tmp_path)
     try:
-        old.program = prepared_version(third_version())
+        old.program = prepared_version(commit_of("0.3.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     try:

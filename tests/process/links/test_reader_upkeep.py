@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
 from tests.support.sizes import IS_FULL
 from tests.support.waiting import eventually
@@ -35,7 +35,7 @@ def test_a_link_heals_after_a_partition_that_outlasts_its_certificate(tmp_path: 
 
 def test_an_invitation_stays_usable_until_the_last_server_is_upgraded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     try:
-        released = prepared_version(last_version())
+        released = prepared_version(commit_of("0.6.0"))
     except NoHistory as error:
         pytest.skip(str(error))
     with pair_in(tmp_path) as pair:

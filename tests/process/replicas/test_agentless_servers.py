@@ -3,7 +3,7 @@
 import pytest
 
 from tests.process.admission.replicas import serves, start_replica
-from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.etcd.cluster import on_etcd
 from tests.process.harness import etcd
 from tests.process.harness.defaults import SOON_S
@@ -50,7 +50,7 @@ def test_a_follower_forwards_and_a_session_outlives_the_leader(owned, tmp_path):
 def test_with_servers_of_0_6_sessions_work_and_services_get_501(owned, tmp_path):
     server = owned(dev_agent(tmp_path / "server"))
     try:
-        server.program = prepared_version(last_version())
+        server.program = prepared_version(commit_of("0.6.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     server.start()
@@ -97,7 +97,7 @@ def test_an_older_token_keeps_its_sessions_and_writes_are_audited(owned, tmp_pat
 
 def test_registrations_wait_for_the_last_server_of_0_6_but_locks_do_not(tmp_path):
     try:
-        older = prepared_version(last_version())
+        older = prepared_version(commit_of("0.6.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     with site_in(tmp_path) as site:

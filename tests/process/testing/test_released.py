@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from ..deploy.previous import ROOT, NoHistory, fifth_version, fourth_version, last_version, program_of, second_version, third_version
+from ..deploy.previous import ROOT, NoHistory, commit_of, program_of, since
 
 pytest_plugins = ["pytester"]
 pytestmark = pytest.mark.process
@@ -69,10 +69,10 @@ def test_the_servers_of_the_guide_and_the_examples(rostra_agent, start):
 """
 
 
-@pytest.fixture(scope="module", params=[second_version, third_version, fourth_version, fifth_version, last_version])
+@pytest.fixture(scope="module", params=since("0.2.0"))
 def version(request: pytest.FixtureRequest) -> str:
     try:
-        return request.param()
+        return commit_of(request.param)
     except NoHistory as reason:
         pytest.skip(str(reason))
 
@@ -122,4 +122,4 @@ def test_the_released_guide_and_examples_run(version: str, project: pytest.Pytes
             project.makepyfile(**{Path(path).stem: git("show", f"{version}:{path}")})
     project.makepyfile(test_example=git("show", f"{version}:examples/testing/test_shop.py"), test_scripts=SCRIPTS)
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
-    project.runpytest_subprocess().assert_outcomes(passed=9 if version == second_version() else 10)
+    project.runpytest_subprocess().assert_outcomes(passed=9 if version == commit_of("0.2.0") else 10)

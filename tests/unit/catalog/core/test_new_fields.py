@@ -14,7 +14,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 
 from rostra.common.model.commands import COMMANDS, FIELD_LEVELS
 from rostra.v1 import command_pb2
-from tests.process.deploy.previous import ROOT, NoHistory, last_version
+from tests.process.deploy.previous import LAST, ROOT, NoHistory, commit_of
 
 STORED = ("rostra.v1.Command", "rostra.v1.StateFrame")
 LEVELS = {**FIELD_LEVELS, **{f"rostra.v1.Command.{row.field}": row.level for row in COMMANDS}}
@@ -29,7 +29,7 @@ def git(*arguments):
 @pytest.fixture(scope="module")
 def commit():
     try:
-        return last_version()
+        return commit_of(LAST)
     except NoHistory as reason:
         pytest.skip(str(reason))
 

@@ -14,7 +14,7 @@ from rostra.common.model.catalog import Deregistration
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.commands import command_from_proto, command_to_proto
 from rostra.common.model.topics import SERVICES_WITH_INSTANCES, Topic, TopicKind, key_names_topic, key_topic, keys_topic
-from tests.process.deploy.previous import NoHistory, fifth_version, prepared_version
+from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.support.small_tables import SIZE, shrink_tables
 from tests.support.virtual_time import run
 
@@ -107,7 +107,7 @@ def test_an_index_hides_no_change_never_falls_and_is_the_same_in_views_and_after
 def through_the_release(book):
     """The state after the released code has loaded and saved it."""
     try:
-        program = prepared_version(fifth_version())
+        program = prepared_version(commit_of("0.5.0"))
     except NoHistory as reason:
         pytest.skip(str(reason))
     command = [program.command[0], "-c", SAVE_AGAIN]
