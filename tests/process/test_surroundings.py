@@ -14,12 +14,13 @@ import socket
 import dns.message
 import pytest
 
+from tests.process.harness.defaults import SOON_S
 from tests.support.sizes import IS_FULL, sized
 from tests.support.waiting import eventually
 
 from .faults.access import SERVICE
 from .faults.calls import Calls
-from .faults.fleet import START_LIMIT_S, Fleet
+from .faults.fleet import Fleet
 from .faults.history import History
 from .faults.mode import Mode
 from .faults.subject import other_rostra
@@ -39,7 +40,7 @@ def test_no_program_notices_unread_logs_a_frozen_disk_silent_recursors_or_a_fire
     fleet = Fleet(Mode("raft", "open", 1, 1), tmp_path, other_rostra(), has_volumes=True)
     fleet.more_flags += [f"-recursor={fleet.lan.own_address}:{port}" for port in RECURSOR_PORTS]
     with fleet.running():
-        eventually(lambda: is_whole(fleet), START_LIMIT_S, "every agent knows all nodes and both instances")
+        eventually(lambda: is_whole(fleet), SOON_S, "every agent knows all nodes and both instances")
         holder = fleet.clients[0]
         session = holder.operate("PUT", "/v1/session/create").json()["ID"]
         assert holder.operate("PUT", f"/v1/kv/lock?acquire={session}").json()

@@ -15,7 +15,7 @@ from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES
 from rostra.consensus.etcd.log import PAGE
 from rostra.errors import BadRequest
 
-from ..consensus.engines import Machine, follow, running
+from ..consensus.engines import Server, follow, running
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(180)]
 
@@ -27,7 +27,7 @@ TRAILING = 64
 """So many entries of the log stay when a snapshot covers them."""
 
 
-async def hand_over(leader: Machine, index: int, data: bytes) -> None:
+async def hand_over(leader: Server, index: int, data: bytes) -> None:
     """As the leader's state machine: stores a snapshot of everything up to ``index``."""
     async with leader.client() as client:
         cluster_id = (await client.get_status()).cluster_id
