@@ -32,7 +32,7 @@ if _version_not_supported:
 
 class ConsensusServiceStub(object):
     """ConsensusService is the API of the consensus role. Its clients are the catalogs of this node, and other servers, which forward requests
-    to the leader. Since version 0.7, applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
+    to the leader. Applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
     """
 
     def __init__(self, channel):
@@ -100,7 +100,7 @@ class ConsensusServiceStub(object):
 
 class ConsensusServiceServicer(object):
     """ConsensusService is the API of the consensus role. Its clients are the catalogs of this node, and other servers, which forward requests
-    to the leader. Since version 0.7, applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
+    to the leader. Applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
     """
 
     def Propose(self, request_iterator, context):
@@ -251,7 +251,7 @@ def add_ConsensusServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class ConsensusService(object):
     """ConsensusService is the API of the consensus role. Its clients are the catalogs of this node, and other servers, which forward requests
-    to the leader. Since version 0.7, applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
+    to the leader. Applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
     """
 
     @staticmethod

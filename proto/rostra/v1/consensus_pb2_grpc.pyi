@@ -28,7 +28,7 @@ GRPC_VERSION: str
 
 class ConsensusServiceStub:
     """ConsensusService is the API of the consensus role. Its clients are the catalogs of this node, and other servers, which forward requests
-    to the leader. Since version 0.7, applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
+    to the leader. Applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
     """
 
     @_typing.overload
@@ -67,7 +67,7 @@ class ConsensusServiceStub:
 @_typing.type_check_only
 class ConsensusServiceAsyncStub(ConsensusServiceStub):
     """ConsensusService is the API of the consensus role. Its clients are the catalogs of this node, and other servers, which forward requests
-    to the leader. Since version 0.7, applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
+    to the leader. Applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -102,7 +102,7 @@ class ConsensusServiceAsyncStub(ConsensusServiceStub):
 
 class ConsensusServiceServicer(metaclass=_abc_1.ABCMeta):
     """ConsensusService is the API of the consensus role. Its clients are the catalogs of this node, and other servers, which forward requests
-    to the leader. Since version 0.7, applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
+    to the leader. Applications can call GetStatus and WatchLeadership on port 8502 of any agent or gateway replica.
     """
 
     @_abc_1.abstractmethod
