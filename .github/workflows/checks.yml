@@ -1,4 +1,4 @@
-# Runs the stages of .ci/run side by side. actionlint accepts this file, but no forge has run it yet.
+# Runs the stages of .ci/run side by side. No forge has run this file yet.
 name: checks
 
 on:
@@ -12,20 +12,7 @@ permissions:
   contents: read
 
 jobs:
-  quick:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 20
-    strategy:
-      fail-fast: false
-      matrix:
-        stage: [static, site, released]
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0 # the tests run the released versions
-      - run: .ci/run ${{ matrix.stage }}
-
-  short:
+  pythons:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     strategy:
@@ -57,16 +44,21 @@ jobs:
       - run: python -m pip install --constraint .ci/constraints.txt . --group test
       - run: python -m pytest --noconftest tests/process/macos/scenarios.py
 
-  long:
+  stages:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ github.event_name == 'schedule' && 240 || 90 }}
+    timeout-minutes: ${{ matrix.stage == 'seeds' && 240 || 45 }}
     container:
       image: python:3.11-bookworm # the real peers come from Debian's packages
       options: --privileged --init # the tests make namespaces and mounts
     strategy:
       fail-fast: false
       matrix:
-        stage: ${{ fromJSON(github.event_name == 'schedule' && '["nightly"]' || '["guards", "process", "interop"]') }}
+        # Each night, this job and "pythons" run every stage of .ci/run full, and new seeds.
+        stage: >-
+          ${{ fromJSON(github.event_name == 'schedule'
+          && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "process", "interop", "browser",
+          "matrix", "deployment", "slow_clock", "released_all", "newest", "seeds"]'
+          || '["static", "site", "quick", "unit", "samples", "released"]') }}
     steps:
       - uses: actions/checkout@v4
         with:
@@ -75,4 +67,5 @@ jobs:
         with:
           init-shell: none
       - run: git config --system --add safe.directory "$PWD"
+      - run: tests/support/install-peers >> "$GITHUB_PATH" && .ci/install packages
       - run: .ci/run ${{ matrix.stage }}

@@ -16,6 +16,8 @@ from tests.support.waiting import eventually
 from ..process.harness.deployment import Deployment
 from .visitor import Visitor
 
+pytestmark = pytest.mark.ci
+
 JOIN_S = 15.0
 FAILED_S = 40.0
 MOST_TABS = 150

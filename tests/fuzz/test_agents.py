@@ -18,7 +18,7 @@ SECONDS = float(os.environ.get("ROSTRA_FUZZ_S", "0"))
 SEED = int(os.environ.get("ROSTRA_FUZZ_SEED", "1"))
 MESSAGES = int(os.environ.get("ROSTRA_FUZZ_MESSAGES", "8000" if SECONDS else "1500"))
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(SECONDS + 900)]
+pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.timeout(SECONDS + 900)]
 
 NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--user", "--map-root-user"]), "--"]
 

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from ..unit.gossip.hostile import mutate
 from .gossip_target import Fuzzed, seeds
+
+pytestmark = pytest.mark.ci
 
 
 def test_the_fuzz_target_takes_what_real_peers_sent_and_what_becomes_of_it_by_mutation() -> None:

@@ -1,7 +1,8 @@
-"""CI cannot pass without its guards, and names each test that it repeats. The real ``conftest.py`` judges a small tree of tests."""
+"""Each test has one tier, and CI hides no failure. The real ``conftest.py`` judges a small tree of tests."""
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import runpy
@@ -14,13 +15,14 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.conftest import TESTS
+from tests.support.tiers import TESTS
 
 PYTEST = Path(sys.executable).with_name("pytest")
-LONG_TESTS = TESTS.parent / ".ci" / "long-tests"
+THIRD_PARTY_TESTS = TESTS.parent / ".ci" / "third-party-tests"
 PASSES = "def test_it():\n    pass\n"
 FAILS = "def test_it():\n    assert False\n"
-IS_SKIPPED = "import pytest\ndef test_it():\n    pytest.skip('no namespaces')\n"
+MARKED = "import pytest\n@pytest.mark.ci\n" + PASSES
+IS_SKIPPED = "import pytest\n@pytest.mark.guard\ndef test_it():\n    pytest.skip('no namespaces')\n"
 FAILS_ONCE = """\
 import pathlib
 def test_it():
@@ -33,7 +35,7 @@ WORKER_CRASHES_ONCE = "import os\n" + FAILS_ONCE.replace("assert has_run", "asse
 CHILD_CRASHES_ONCE = "import subprocess, sys\n" + FAILS_ONCE.replace(
     "assert has_run", "assert has_run or subprocess.call([sys.executable, '-c', 'import os; os.abort()']) == 0"
 )
-LISTED = [name.removeprefix("tests/") for name in runpy.run_path(str(LONG_TESTS))["REPEATABLE"]]
+LISTED = [name.removeprefix("tests/") for name in runpy.run_path(str(THIRD_PARTY_TESTS))["REPEATABLE"]]
 PROPERTY = "from hypothesis import given, strategies\n@given(strategies.none())\ndef test_it(value):\n    pass\n"
 
 
@@ -45,21 +47,58 @@ class Project:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
         shutil.copy(TESTS / "conftest.py", folder / "tests")
+        shutil.copy(TESTS / "__init__.py", folder / "tests")
+        shutil.copytree(TESTS / "support", folder / "tests/support")
         shutil.copy(TESTS.parent / "pyproject.toml", folder)
 
     def run(self, *command: str | Path, **variables: str) -> subprocess.CompletedProcess[str]:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "REQUIRE_", "PYTHONFAULT"))}
         return subprocess.run(command, cwd=self.folder, env=inherited | variables, capture_output=True, text=True, check=False)
 
-    def long_tests(self, *options: str) -> int:
-        return self.run(LONG_TESTS, "repeated", PYTEST, *options).returncode
+    def third_party_tests(self, *options: str) -> int:
+        return self.run(THIRD_PARTY_TESTS, "repeated", PYTEST, "tests", *options).returncode
 
 
-def test_simulations_property_tests_and_fault_tests_are_the_guards(tmp_path: Path) -> None:
-    guards = {"simulation/test_a.py": PASSES, "unit/test_b.py": PROPERTY, "process/faults/test_c.py": PASSES}
-    project = Project(tmp_path, guards | {"unit/test_d.py": PASSES, "process/test_e.py": PASSES})
-    listed = project.run(PYTEST, "-q", "--collect-only", "-m", "guard").stdout
-    assert {line for line in listed.splitlines() if "::" in line} == {f"tests/{name}::test_it" for name in guards}
+TIERS = {
+    "quick": {"unit/test_a.py": PASSES, "smoke/test_b.py": PASSES},
+    "ci": {"unit/test_c.py": MARKED, "unit/test_d.py": PROPERTY, "simulation/test_e.py": PASSES, "process/test_f.py": MARKED},
+    "full": {"process/test_g.py": PASSES, "new/test_h.py": PASSES},
+}
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("arguments", "tiers"), [("", ["quick"]), ("-m ci", ["ci"]), ("-m full", ["full"]), ("tests", list(TIERS))])
+def test_the_directory_or_a_marker_decides_the_tier(tmp_path, arguments, tiers):
+    project = Project(tmp_path, TIERS["quick"] | TIERS["ci"] | TIERS["full"])
+    listed = project.run(PYTEST, "-q", "--collect-only", *arguments.split()).stdout
+    assert set(re.findall(r"tests/(.*)::test_it", listed)) == {name for tier in tiers for name in TIERS[tier]}
+
+
+def test_a_unit_test_cannot_leave_ci(tmp_path):
+    done = Project(tmp_path, {"unit/test_a.py": MARKED.replace("mark.ci", "mark.full")}).run(PYTEST)
+    assert (done.returncode, "only the marker ci" in done.stderr) == (4, True)
+
+
+def test_the_costs_include_child_processes(tmp_path):
+    spin = "import time\nwhile time.process_time() < 1.1: pass"
+    spends = f"import subprocess, sys\ndef test_it():\n    subprocess.run([sys.executable, '-c', {spin!r}])\n"
+    done = Project(tmp_path, {"unit/test_a.py": PASSES, "unit/test_b.py": spends}).run(PYTEST, "-n1", "--costs=1")
+    ((cpu_s, file),) = re.findall(r"([\d.]+) s CPU .* elapsed +(\S+)", done.stdout)
+    assert (float(cpu_s) >= 1, file) == (True, "tests/unit/test_b.py")
+
+
+def test_the_slow_clock_exposes_a_tight_deadline(tmp_path):
+    tight = """\
+import asyncio, time
+async def test_it():
+    async with asyncio.timeout(25):
+        end = time.process_time() + 1
+        while time.process_time() < end:
+            pass
+        await asyncio.sleep(0.01)
+"""
+    done = Project(tmp_path, {"unit/test_a.py": tight}).run(PYTEST, "--slow-clock")
+    assert (done.returncode, "TimeoutError" in done.stdout) == (1, True)
 
 
 def test_a_skipped_guard_fails(tmp_path: Path) -> None:
@@ -67,9 +106,9 @@ def test_a_skipped_guard_fails(tmp_path: Path) -> None:
     assert (done.returncode, "skipped although REQUIRE_GUARDS is set" in done.stdout) == (1, True), done.stdout
 
 
-def test_a_listed_test_that_passes_only_when_repeated_is_named_and_is_never_a_guard(tmp_path: Path) -> None:
-    files = {LISTED[0]: FAILS_ONCE, "process/test_b.py": PASSES, "process/faults/test_c.py": FAILS_ONCE}
-    assert Project(tmp_path, files).long_tests() == 0
+def test_a_listed_test_that_passes_only_when_repeated_is_named(tmp_path: Path) -> None:
+    files = {LISTED[0]: FAILS_ONCE, "process/test_b.py": PASSES}
+    assert Project(tmp_path, files).third_party_tests() == 0
     assert (tmp_path / "repeated").read_text() == f"tests/{LISTED[0]}::test_it\n"
 
 
@@ -84,14 +123,28 @@ def test_a_listed_test_that_passes_only_when_repeated_is_named_and_is_never_a_gu
     ],
 )
 def test_a_repetition_does_not_hide_more(tmp_path: Path, files: dict[str, str]) -> None:
-    assert Project(tmp_path, files).long_tests("-n", "1") == 1
+    assert Project(tmp_path, files).third_party_tests("-n", "1") == 1
 
 
 def test_only_existing_tests_of_third_party_programs_are_listed():
     assert [name for name in LISTED if not (name.startswith("interop/") and (TESTS / name).exists())] == []
 
 
+@pytest.mark.ci
+def test_the_workflow_and_the_manual_have_every_stage():
+    script = (TESTS.parent / ".ci/run").read_text()
+    ci, full = (names.split() for names in re.findall(r"(?m)^(?:ci|full)_stages=\((.*)\)", script))
+    stages = {*ci, *full, "seeds"}
+    assert set(re.findall(r"(?m)^stage_(\w+)", script)) == stages
+    jobs = yaml.safe_load((TESTS.parent / ".github/workflows/checks.yml").read_text())["jobs"]
+    nightly, each_commit = map(json.loads, re.findall(r"\[[^]]*]", jobs["stages"]["strategy"]["matrix"]["stage"]))
+    assert (each_commit, {*nightly, "pythons"}) == (ci, stages)
+    manual = (TESTS.parent / "docs/contributing/tests.md").read_text()
+    assert [stage for stage in stages if f"| `{stage}` |" not in manual] == []
+
+
+@pytest.mark.ci
 def test_the_workflow_tests_each_supported_python():
     classifiers = tomllib.loads((TESTS.parent / "pyproject.toml").read_text())["project"]["classifiers"]
     jobs = yaml.safe_load((TESTS.parent / ".github/workflows/checks.yml").read_text())["jobs"]
-    assert jobs["short"]["strategy"]["matrix"]["python"] == re.findall(r"Python :: (3\.\d+)", "\n".join(classifiers))
+    assert jobs["pythons"]["strategy"]["matrix"]["python"] == re.findall(r"Python :: (3\.\d+)", "\n".join(classifiers))

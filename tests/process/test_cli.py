@@ -15,7 +15,7 @@ from .conftest import Start
 from .harness.deployment import HOST, Deployment
 from .harness.program import Program
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 COMMANDS = ("members", "leave", "join", "info", "version", "keygen", "validate")
 

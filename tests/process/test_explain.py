@@ -12,7 +12,7 @@ import pytest
 
 from .harness.deployment import HOST, Deployment
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 TTL = {"Name": "alive", "TTL": "10m"}
 INSTANCES = {

@@ -15,7 +15,7 @@ from .deploy.previous import LAST, NoHistory, commit_of, prepared_version
 from .harness.deployment import HOST, ROLES, Deployment, durable_agent
 from .harness.http import PLAIN
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 SHORT_HOLD = '-hcl=performance { rpc_hold_timeout = "500ms" }'
 OF_EVERY_PROCESS = {"rostra_loop_lag_seconds", "rostra_role_ready", "rostra_rpc_seconds", "process_resident_memory_bytes"}

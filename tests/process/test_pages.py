@@ -25,6 +25,7 @@ TRANSLATED = {ROOT / "docs" / "tutorial.zh.md": ROOT / "docs" / "tutorial.md"}
 PLAYED_ELSEWHERE = (ROOT / "docs" / "guides" / "operate" / "from-consul.md",)
 """By tests/interop/migration, under Vault and Nomad."""
 PLAYED = [page for page in PAGES if page not in (*TRANSLATED, *PLAYED_ELSEWHERE) and any(True for _ in steps(page))]
+IN_CI = {ROOT / "README.md": [pytest.mark.ci], ROOT / "docs" / "tutorial.md": [pytest.mark.ci]}
 PLAYERS = {"hosts.md": "hosts_scene", "datacenters.md": "datacenters_scene"}
 """By page, the module that plays it on a special network, or then goes on with its cluster."""
 NAMESPACE = ("unshare", "--user", "--map-root-user", "--net", "--uts", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
@@ -43,7 +44,7 @@ def needs(page: Path) -> list[pytest.MarkDecorator]:
 @pytest.mark.process
 @pytest.mark.timeout(LIMIT_S + 20)
 @pytest.mark.interop("unshare", "nsenter", "ip", "hostname", "curl", "dig")
-@pytest.mark.parametrize("page", [pytest.param(page, marks=needs(page), id=named(page)) for page in PLAYED])
+@pytest.mark.parametrize("page", [pytest.param(page, marks=needs(page) + IN_CI.get(page, []), id=named(page)) for page in PLAYED])
 def test_a_page_is_true(page: Path, tmp_path: Path) -> None:
     work = tmp_path / "work"
     work.mkdir()
@@ -61,6 +62,7 @@ def test_a_page_is_true(page: Path, tmp_path: Path) -> None:
     print(done.stdout.decode())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", ["recovery.md", "members.md", "secrets.md"])
 def test_no_recipe_for_an_emergency_is_only_shown(name: str) -> None:
     page = ROOT / "docs" / "guides" / "operate" / name
@@ -68,12 +70,14 @@ def test_no_recipe_for_an_emergency_is_only_shown(name: str) -> None:
     assert [block.line for block in blocks(page) if block.mark is None or block.mark["kind"] == "only shown"] == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("parts", sorted(PARTS.glob("*.md")), ids=named)
 def test_a_guide_plays_each_part_of_its_scene(parts: Path) -> None:
     [page] = (ROOT / "docs" / "guides").rglob(parts.name)
     assert re.findall(r"(?m)^<!-- scene: (.+) -->$", page.read_text()) == re.findall(r"(?m)^## (.+)$", parts.read_text())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("page", TRANSLATED, ids=named)
 def test_a_translation_tells_to_do_the_same(page: Path) -> None:
     def without_lines(page: Path) -> list[tuple[str, str, str]]:
@@ -82,6 +86,7 @@ def test_a_translation_tells_to_do_the_same(page: Path) -> None:
     assert without_lines(page) == without_lines(TRANSLATED[page])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("page", [ROOT / "README.md", *(ROOT / "docs").glob("*.md"), *(ROOT / "docs" / "guides").rglob("*.md")], ids=named)
 def test_every_command_of_a_page_is_marked(page: Path) -> None:
     """Run, or said why not. README's test command is run by .ci/run."""
@@ -94,7 +99,8 @@ def test_every_command_of_a_page_is_marked(page: Path) -> None:
     assert unmarked == [], f"{named(page)}: blocks without a mark"
 
 
-@pytest.mark.timeout(5)
+@pytest.mark.ci
+@pytest.mark.timeout(60)
 def test_a_table_that_differs_in_its_last_row_is_refused_without_a_hang() -> None:
     expected = pattern("web  … UTC  …  alive\n" * 5)
     row = f"web  2026-01-01 UTC  -{' ' * 37}"

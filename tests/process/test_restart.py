@@ -16,7 +16,7 @@ from .conftest import Start
 from .harness.deployment import Deployment
 from .harness.http import index_of
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 
 def entries(agent: Deployment) -> Mapping[str, Any]:

@@ -45,7 +45,7 @@ def wait_until_served(starter: Running) -> None:
         starter.wait_for_line(rf"^{role} +\| .*catalog found", START_S)
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, pytest.param(signal.SIGUSR2, marks=pytest.mark.long)], ids=["Ctrl-C", "SIGUSR2"])
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGUSR2], ids=["Ctrl-C", "SIGUSR2"])
 def test_logs_are_labelled_a_death_is_shown_and_a_signal_stops_the_others_in_order(up: Up, tmp_path: Path, number: signal.Signals) -> None:
     starter, processes = up(Ports.free())
     wait_until_served(starter)
@@ -79,7 +79,6 @@ def test_a_process_that_cannot_start_ends_all(up: Up) -> None:
     assert all(map(has_ended, processes.values()))
 
 
-@pytest.mark.long
 def test_a_node_of_a_cluster_stays_down_until_it_is_started_and_ctrl_c_ends_all(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     ports = Ports.free()
 

@@ -1,7 +1,7 @@
 """The tests of public interfaces, as paths below the ``tests`` of a release. A release may lack some of them."""
 
 STEADY = {
-    "HTTP": ("process/test_http.py", "process/cluster/test_keys.py", "process/local/test_at_once.py"),
+    "HTTP": ("process/test_http.py", "process/local/test_at_once.py"),
     "DNS": ("process/dns/test_names.py",),
     "gRPC": ("process/test_grpc.py",),
     "commands": ("process/test_cli.py", "process/test_explain.py", "unit/cli/test_keys.py", "unit/cli/test_watch.py"),
@@ -12,6 +12,7 @@ STEADY = {
 
 FURTHER = (
     "process/client",
+    "process/cluster/test_keys.py",
     "process/dns",
     "process/keys/test_history.py",
     "process/keys/test_undo.py",

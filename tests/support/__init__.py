@@ -1,5 +1,8 @@
 """What tests of every kind share, and the benchmarks with them.
 
+``tiers``          decides which command runs a test
+``costs``          the option ``--costs``
+``slow_clock``     the option ``--slow-clock``
 ``waiting``        ``eventually`` and ``until``: wait for a condition, never for a time
 ``pressure``       makes time limits longer on a busy machine
 ``sizes``          the usual and the full size of a test

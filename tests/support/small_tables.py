@@ -1,6 +1,7 @@
 """Sets every table of the catalog, the views and the gateway that forgets when it is full to 8 entries.
 
-What begins only after weeks then happens within a test. The property tests run both ways; ``-k tables_of_8`` selects this one.
+What begins only after weeks then happens within a test. The marker ``small_tables`` runs a test both ways;
+``-k tables_of_8`` selects this one.
 """
 
 import inspect

@@ -140,8 +140,8 @@ def stopped_clock() -> Iterator[Callable[[float], None]]:
         yield move
     finally:
         _stopped.remove(loop)
-        ahead_s = now - time.monotonic()
-        setattr(loop, "time", lambda: time.monotonic() + ahead_s)
+        ahead_s = now - asyncio.BaseEventLoop.time(loop)
+        setattr(loop, "time", lambda: asyncio.BaseEventLoop.time(loop) + ahead_s)
 
 
 async def skip(seconds: float) -> None:

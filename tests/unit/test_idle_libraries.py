@@ -11,6 +11,8 @@ from rostra.common.backup.places import Bucket
 from rostra.common.tracing.sdk import FreshExporter
 from rostra.connecting import keepalive
 
+pytestmark = pytest.mark.ci
+
 
 class Empty(BaseHTTPRequestHandler):
     """Answers with an empty body, and keeps the connection."""

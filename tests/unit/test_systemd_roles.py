@@ -10,7 +10,7 @@ from rostra.agent.config.values import ALL_ROLES
 
 from .deploy_files import DEPLOY
 
-pytestmark = pytest.mark.skipif(shutil.which("systemctl") is None, reason="needs systemd")
+pytestmark = [pytest.mark.ci, pytest.mark.skipif(shutil.which("systemctl") is None, reason="needs systemd")]
 
 
 @pytest.mark.parametrize("directory", ["lib/systemd/system", "etc/systemd/system"], ids=["package", "copied"])

@@ -16,7 +16,7 @@ import pytest
 
 from .conftest import HOST, Agent, Agents
 
-pytestmark = pytest.mark.interop("consul")
+pytestmark = [pytest.mark.ci, pytest.mark.interop("consul")]
 
 
 def ask(agent: Agent, query: dns.message.Message, transport: str = "udp") -> dns.message.Message:

@@ -21,7 +21,7 @@ from tests.support.waiting import eventually
 if TYPE_CHECKING:
     from .conftest import Gateway, Response, Server
 
-pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.ci, pytest.mark.interop("consul"), pytest.mark.timeout(120)]
 
 SETUP = [
     '{"Node":"a","Address":"1.1.1.1"}',

@@ -23,7 +23,7 @@ from tests.support.waiting import until
 
 from .peers import Cluster, running_cluster, sees
 
-pytestmark = [pytest.mark.interop("serf"), pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.ci, pytest.mark.interop("serf"), pytest.mark.timeout(120)]
 
 OLD_KEY = bytes(range(16))
 NEW_KEY = bytes(range(32))

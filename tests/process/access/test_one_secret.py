@@ -114,7 +114,6 @@ def test_a_token_that_becomes_the_recovery_token_keeps_its_rights_and_gains_only
         eventually(lambda: rights(second) == [200, 200, REFUSED], 20, "the catalog is back")
 
 
-@pytest.mark.long
 def test_on_a_client_the_secret_stays_the_recovery_token_without_servers(fleet: Guarded) -> None:
     token = fleet.create('key_prefix "" { policy = "write" }')
     clients = [fleet.nodes["extend-cache"], fleet.nodes["deny"]]

@@ -24,7 +24,7 @@ OLD_NAME, NEW_NAME = "client.dc1.consul", "client.dc2.consul"
 """The common names of two certificates, which etcd takes for users."""
 
 
-@pytest.mark.parametrize("login", ["password", pytest.param("certificate", marks=pytest.mark.long)])
+@pytest.mark.parametrize("login", ["password", "certificate"])
 def test_a_watch_that_was_left_open_gets_no_new_secret(tmp_path: Path, login: str) -> None:
     pki, password = Pki(tmp_path / "pki"), tmp_path / "password"
     files = Files(pki.ca_file, *pki.make("server", "-additional-ipaddress=127.39.0.1"))

@@ -8,7 +8,7 @@ import pytest
 
 from rostra.client import PASSING, WARNING, Check, Client, NotFound, Refused, Service
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 
 async def test_a_service_from_its_registration_to_its_end(client: Client) -> None:

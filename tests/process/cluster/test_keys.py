@@ -11,7 +11,7 @@ import pytest
 from ..harness.fleet import Fleet, Node
 from ..harness.http import PLAIN, index_of
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.ci, pytest.mark.process, pytest.mark.timeout(240)]
 
 ELECTION_LIMIT_S = 30.0
 

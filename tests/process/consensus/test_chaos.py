@@ -24,7 +24,7 @@ RAFT = [("raft", 3), ("raft", 5)] if "ROSTRA_CHAOS_S" in os.environ else [("raft
 """The test with snapshots, and those of keys, have three servers."""
 SEED = int(os.environ.get("ROSTRA_CHAOS_SEED", random.randrange(10**6)))
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(120 + 4 * SECONDS)]
+pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.timeout(120 + 4 * SECONDS)]
 
 ALL_OF_THE_LOG = "-hcl=raft_snapshot_threshold = 100000000"
 SNAPSHOTS = '-hcl=raft_snapshot_threshold = 100 raft_snapshot_interval = "1s" raft_trailing_logs = 50'

@@ -21,6 +21,7 @@ from . import power_cut_writer
 from .power_cut import Said, Step, cut, record, without_syncs
 
 pytestmark = [
+    pytest.mark.guard,
     pytest.mark.process,
     pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed"),
     pytest.mark.timeout(240),

@@ -10,7 +10,7 @@ from ..harness.program import prepared_rostra
 from .previous import LAST, NoHistory, commit_of, prepared_version
 from .rolling import Writers, restart_all
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 
 def test_three_servers_are_replaced_without_a_failed_write(tmp_path: Path) -> None:

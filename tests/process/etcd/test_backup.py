@@ -17,7 +17,7 @@ from ..harness.machines import Machine, started
 from .cluster import PREFIX, USER, both, on_etcd
 from .keys import store
 
-pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl", "etcdutl")]
+pytestmark = [pytest.mark.ci, pytest.mark.process, pytest.mark.interop("etcd", "etcdctl", "etcdutl")]
 
 STOPS = "etcd no longer has entry"
 

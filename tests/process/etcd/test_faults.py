@@ -20,7 +20,7 @@ from .traffic import Traffic
 ALL = os.environ.get("ROSTRA_ETCD_FAULTS") == "all"
 ROUNDS = int(os.environ.get("ROSTRA_ETCD_ROUNDS", "1"))
 
-pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(300 * ROUNDS)]
+pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(300 * ROUNDS)]
 
 WHOLE_LOG = "-hcl=raft_snapshot_threshold = 100000000"
 QUOTA_BYTES = 64 << 20

@@ -12,6 +12,8 @@ from .history import Absence, Call, Fault, History, Kind, Rollback, Shift, Stall
 from .schedule import LEADER_LOSES_AGENTS, PUT_BACK, SURROUNDINGS
 from .values import SIZE_MAX, label_of, value_of
 
+pytestmark = pytest.mark.ci
+
 
 def write(began: float, ended: float, value: str, *, is_certain: bool = True) -> Call:
     return Call(Kind.WRITE, "s1", "r", began, ended, is_certain, value)

@@ -44,8 +44,9 @@ HAS_EVERY_FAULT = bool(os.environ.get("ROSTRA_FAULTS_EVERY"))
 IS_BRIEF = not (SECONDS or ROUNDS or HAS_EVERY_FAULT)
 MODES = [OFFERED[name] for name in os.environ.get("ROSTRA_FAULTS_MODES", "").split(",") if name] or TESTED
 NEEDS = {"raft": [], "etcd": [pytest.mark.interop("etcd", "etcdctl", "etcdutl")]}
+IN_CI = {OFFERED["raft-open-1dc-1p"]: [pytest.mark.ci]}
 RUNS = [
-    pytest.param(mode, seed, SERVERS[turn % len(SERVERS)], marks=NEEDS[mode.engine], id=f"{mode}-seed-{seed}")
+    pytest.param(mode, seed, SERVERS[turn % len(SERVERS)], marks=NEEDS[mode.engine] + IN_CI.get(mode, []), id=f"{mode}-seed-{seed}")
     for turn, seed in enumerate(SEEDS)
     for mode in MODES
 ]
@@ -54,7 +55,7 @@ PAUSE_S = 0.04 if SECONDS >= 600 else 0.25
 """Short runs make some 40 calls a second, because they share the processor with other tests."""
 HEALS = "every agent tells the truth after each round"
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(1800 if HAS_EVERY_FAULT else 900 + 5 * SECONDS)]
+pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.timeout(1800 if HAS_EVERY_FAULT else 900 + 5 * SECONDS)]
 
 
 @pytest.mark.parametrize(("mode", "seed", "servers"), RUNS)

@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 
 from ..harness.lan import Lan, reason_against
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
+pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.timeout(60)]
 
 
 def test_a_network_can_be_made_while_somebody_is_left_in_the_one_before() -> None:

@@ -19,7 +19,7 @@ LOCK_DELAY_S = 15.0
 """The default."""
 DAY_S = 86_400.0
 
-pytestmark = [pytest.mark.process, pytest.mark.interop("dig"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.interop("dig"), pytest.mark.timeout(600)]
 
 
 def test_moved_machines_tell_the_truth_within_45_s_despite_a_namesake_and_a_wrong_clock(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from .web_cluster import broken, dig_names, health_names, running, switch_on
 
 LABELS = {f"large/{number}": f"large/{number}/500000" for number in range(200)}
 
-pytestmark = [pytest.mark.process, pytest.mark.interop("dig"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.interop("dig"), pytest.mark.timeout(600)]
 
 
 def test_after_a_power_cut_a_majority_tells_the_truth_within_45_s(tmp_path: Path) -> None:

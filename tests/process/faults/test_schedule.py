@@ -23,6 +23,8 @@ from .schedule import (
     scenes_of,
 )
 
+pytestmark = pytest.mark.ci
+
 PLAIN = Mode("raft", "open", 1, 1)
 RICHEST = Mode("etcd", "open", 2, 6)
 SCENES = {scene for mode in OFFERED.values() for scene in scenes_of(mode)}

@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 
 from .pools import json, try_cli
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 
 def test_servers_of_a_datacenter_flood_into_the_wan_pool_and_leave_it_with_the_lan_pool(agents: Site) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 
+import pytest
+
 from rostra.v1 import keys_pb2
 
 from .checks import broken_fences, miscounted, too_early, unexplained
@@ -11,6 +13,8 @@ from .clients import COUNTER, DELAYED_LOCK, Record, Written
 from .model import Call, Kind
 from .stores import Seen
 from .watchers import Stream
+
+pytestmark = pytest.mark.ci
 
 
 def counted(*calls: Call, last: str) -> Record:

@@ -33,7 +33,7 @@ RAFT = [("raft", 3), ("raft", 5)] if "ROSTRA_CHAOS_S" in os.environ else [("raft
 SEED = int(os.environ.get("ROSTRA_CHAOS_SEED", random.randrange(10**6)))
 NETWORK = "127.47.1"
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(180 + 4 * SECONDS)]
+pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.timeout(180 + 4 * SECONDS)]
 
 
 @pytest.mark.parametrize(("engine", "count"), [*RAFT, pytest.param("etcd", 3, marks=ON_ETCD)])

@@ -13,6 +13,8 @@ from hypothesis import strategies as st
 from .linearizable import first_unexplained
 from .model import Call, Key, Kind, step
 
+pytestmark = pytest.mark.ci
+
 NEVER = math.inf
 
 

@@ -19,7 +19,7 @@ from tests.support.waiting import eventually
 
 from .clusters import POLICY, WEB_ADDRESS, Cluster, Pair, pair_in
 
-pytestmark = [pytest.mark.process, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
 AUDITED = '-hcl=audit { enabled = true sink "file" { path = "audit.json" } }'
 

@@ -8,7 +8,7 @@ import pytest
 from ..harness.deployment import Deployment
 from .visibility import assert_each_change_is_seen_at_once
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 
 def test_each_change_is_seen_at_once(node: Deployment) -> None:

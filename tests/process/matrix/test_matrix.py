@@ -1,15 +1,17 @@
-"""A sample of the failure matrix. The nightly stage runs all cells, with the exact time limits."""
+"""A sample of the failure matrix. ``.ci/run matrix`` runs all cells."""
 
 import subprocess
 import sys
 
 import pytest
 
-from tests.conftest import TESTS
 from tests.support.pressure import stretched
+from tests.support.tiers import TESTS
 
 from ..harness.lan import reason_against
 from .cells import all_cells
+
+pytestmark = [pytest.mark.ci, pytest.mark.guard]
 
 SAMPLE = (
     "leader gossip cut both ways with all members",

@@ -15,7 +15,7 @@ import pytest
 from ..deploy.previous import ROOT, NoHistory, commit_of, program_of, since
 
 pytest_plugins = ["pytester"]
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 INTERFACE = Path(__file__).with_name("interface.py")
 GUIDES = r"docs/guides/(use/)?(python|testing)\.md"

@@ -11,7 +11,7 @@ from ..harness.deployment import core_and_edge
 from .clients import is_let_in, shown_by
 from .pki import Pki
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 
 @pytest.mark.parametrize("names", ["checked", "unchecked"])

@@ -31,8 +31,6 @@ from rostra.v1.consensus_pb2 import ConsensusServiceGetStatusResponse as Status
 from rostra.version import COMMAND_LEVEL
 from tests.support.virtual_time import in_virtual_time, run
 
-pytestmark = pytest.mark.long
-
 SEEDS = range(100)
 STEPS = 60
 

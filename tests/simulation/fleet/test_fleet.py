@@ -9,8 +9,6 @@ import pytest
 from .rules import WITHOUT
 from .scenarios import Outcome, Scenario, seeds, simulate
 
-pytestmark = pytest.mark.long
-
 KILL, HANG, START = Scenario(5000, "kill", slowness=2), Scenario(5000, "hang", "leader", slowness=2), Scenario(5000, "start")
 ONE_IS_LOST = (KILL, HANG, Scenario(900, "stall8", slowness=3), START)
 ONE_IS_CUT_OFF = (Scenario(50, "cut", "leader"), Scenario(5000, "cut"))

@@ -5,12 +5,8 @@ from __future__ import annotations
 import json
 import logging
 
-import pytest
-
 from .site import Site
 from .years import Years
-
-pytestmark = pytest.mark.long
 
 
 def test_200_replicas_that_came_and_went_expire_and_cause_no_backup_and_no_warning(caplog):

@@ -15,10 +15,10 @@ SKIPPED = "Treated as off, for not taking the new secrets in time: c1."
     ("fault", "command"),
     [
         (full_disk, ("all", "-keep=s1,c1,c2", "-yes")),
-        pytest.param(closed_port, ("all", "-keep=s1,c1,c2", "-yes"), marks=pytest.mark.long),
-        pytest.param(old_epoch, ("all", "-keep=s1,c1,c2", "-yes"), marks=pytest.mark.long),
-        pytest.param(closed_port, ("authority",), marks=pytest.mark.long),
-        pytest.param(closed_port, ("gossip-key",), marks=pytest.mark.long),
+        (closed_port, ("all", "-keep=s1,c1,c2", "-yes")),
+        (old_epoch, ("all", "-keep=s1,c1,c2", "-yes")),
+        (closed_port, ("authority",)),
+        (closed_port, ("gossip-key",)),
     ],
 )
 def test_a_rotation_waits_once_for_a_stuck_client_and_names_it_and_the_client_returns_when_it_is_mended(fault, command):

@@ -1,4 +1,4 @@
-"""An operator's years keep the rules. ``ROSTRA_YEARS_SEEDS=FIRST:END`` chooses other seeds for the long test."""
+"""An operator's years keep the rules. ``ROSTRA_YEARS_SEEDS=FIRST:END`` chooses other seeds."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ from .rules import GAINS, RETURNS, Broken
 from .sequences import draw, report, run, shrink
 from .years import Years
 
-SHORT_SEEDS = range(3)
-LONG_SEEDS = range(*map(int, os.environ.get("ROSTRA_YEARS_SEEDS", sized("3:30", full="3:500")).split(":")))
+SEEDS = range(*map(int, os.environ.get("ROSTRA_YEARS_SEEDS", sized("0:30", full="0:500")).split(":")))
 REGRESSIONS = [
     "begin 1, rotate authority, save, lose-all removed",
     "begin 3, steal s3",
@@ -33,14 +32,13 @@ REGRESSIONS = [
 """Sequences that have broken a rule, with a fault of an earlier version or a planted one."""
 
 
-@pytest.mark.parametrize("seed", [*SHORT_SEEDS, *(pytest.param(each, marks=pytest.mark.long) for each in LONG_SEEDS)])
+@pytest.mark.parametrize("seed", SEEDS)
 def test_a_drawn_sequence_keeps_the_rules(seed):
     if failure := report(seed):
         pytest.fail(failure, pytrace=False)
 
 
 @pytest.mark.parametrize("commands", REGRESSIONS)
-@pytest.mark.long
 def test_a_sequence_that_has_failed_keeps_the_rules(commands):
     run(commands.split(", "))
 

@@ -40,6 +40,7 @@ def trouble(world: World) -> None:
 RINGS = {"ring": publisher.MAX_RING_DELTAS, "small ring": 4}
 
 
+@pytest.mark.small_tables
 @pytest.mark.parametrize("ring", RINGS)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_views_are_what_the_catalog_was_and_no_read_misses_what_was_committed(
@@ -55,6 +56,7 @@ def test_views_are_what_the_catalog_was_and_no_read_misses_what_was_committed(
     assert [hub.drops for hub in world.hubs] == [0, 0], "a server that lags was taken for one whose log was put back"
 
 
+@pytest.mark.small_tables
 @pytest.mark.parametrize("stamps", [history.MAX_STAMPS, 8], ids=["timeline", "short timeline"])
 @pytest.mark.parametrize("seed", SEEDS[:5])
 def test_after_the_log_was_put_back_no_read_shows_what_it_has_lost(seed: int, stamps: int, monkeypatch: pytest.MonkeyPatch) -> None:

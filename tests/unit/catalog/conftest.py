@@ -47,7 +47,8 @@ from .fake_consensus_servicer import IDENTITY, FakeConsensus
 from .fake_gossip_servicer import FakeGossip
 from .helpers import member
 
-HOLD_S = 1.5
+HOLD_S = 60.0
+"""Generous, so that no call expires on a slow machine. A test of expiry skips this time."""
 
 
 ADMISSION = AdmissionSettings(fingerprint=b"f", domain="consul.", own_secret="own", heritage=lambda: Heritage("a", "k", (b"g",), "consul."))
@@ -124,7 +125,7 @@ async def stop(task: asyncio.Task[None]) -> None:
         await task
 
 
-BUSY_S = 10.0
+BUSY_S = 60.0
 """How long the first answer may take while other tests use the processor."""
 
 

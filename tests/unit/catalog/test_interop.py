@@ -21,6 +21,8 @@ from tests.support.consul import running_consul
 
 from .helpers import ID_1, ID_2, ID_3, Book
 
+pytestmark = pytest.mark.ci
+
 Step = dict[str, Any]
 
 SERF_ALIVE = {"CheckID": "serfHealth", "Name": "s", "Status": "passing"}

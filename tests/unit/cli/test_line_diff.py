@@ -51,7 +51,7 @@ def test_few_changes_among_many_repeated_lines_are_found() -> None:
     assert [line for line in LineDiff().unified(old, new) if line[0] in "+-"] == ["-5", "+77", "-0", "+77", "-195", "+77"]
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_texts_share_the_limit_and_a_small_change_is_still_shown_after_it() -> None:
     diff, lines = LineDiff(), [str(number) for number in range(800)]
     assert [diff.unified(lines, lines[::-1]) is None for _ in range(3)] == [False, True, True]

@@ -24,7 +24,7 @@ from tests.unit.client.virtual_agent import VirtualAgent, now, sweep
 
 KEY = "l/.lock"
 FLAGS = {1: Mutex.FLAGS, 2: Semaphore.FLAGS}
-pytestmark = pytest.mark.parametrize("limit", [1, 2])
+pytestmark = [pytest.mark.ci, pytest.mark.parametrize("limit", [1, 2])]
 
 
 class Machine:

@@ -27,7 +27,7 @@ from tests.support.waiting import until
 from .blocking_catalog import Catalog
 from .small_agent import Hangup, Request, SmallAgent, answer, small_agent
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.ci
 
 HALF = b"HTTP/1.1 200 x\r\nContent-Length: 10\r\n\r\nhalf"
 HALF_CHUNKED = b"HTTP/1.1 200 x\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n"

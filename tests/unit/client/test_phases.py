@@ -21,6 +21,8 @@ from tests.support.sizes import sized
 
 from .virtual_agent import OUTAGES, WAY_S, Outage, VirtualAgent, VirtualConnection, now, sweep
 
+pytestmark = pytest.mark.ci
+
 Connect = Callable[[], tuple[VirtualAgent, Client]]
 
 

@@ -135,7 +135,7 @@ async def test_a_recursor_without_edns_is_asked_without(start: Start, rcode: dns
 
 
 @pytest.mark.parametrize("tcp", [False, True])
-@pytest.mark.long
+@pytest.mark.ci
 async def test_an_answer_that_the_recursor_cut_is_got_over_tcp_or_given_as_it_is(start: Start, tcp: bool) -> None:
     async with running_upstream(Upstream(), tcp=tcp) as upstream:
         running = await start(Catalog(), recursors=(upstream.address,))

@@ -74,7 +74,7 @@ UNASKED = {"/v1/agent/leave", "/v1/agent/monitor", "/v1/console/watch"}
 
 
 @pytest.mark.parametrize("leader", [True, False])
-@pytest.mark.long
+@pytest.mark.ci
 async def test_every_answer_is_one_that_is_described(world: World, leader: bool) -> None:
     """Its status, and its media type."""
     document = msgspec.json.decode((await world.get("/v1/openapi.json")).body)

@@ -37,7 +37,7 @@ async def read(call: Any) -> Any:
     return message
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_a_slow_watcher_is_given_the_whole_list_again_and_ends_up_right(nodes: Nodes) -> None:
     node = await nodes.start("n1")
     stub = gossip_pb2_grpc.GossipServiceStub(node.channel)
@@ -67,7 +67,7 @@ async def test_a_slow_watcher_is_given_the_whole_list_again_and_ends_up_right(no
     call.cancel()
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_a_slow_reader_of_events_is_told_how_many_it_lost(nodes: Nodes) -> None:
     node = await nodes.start("n1")
     stub = gossip_pb2_grpc.GossipServiceStub(node.channel)

@@ -23,6 +23,8 @@ from tests.support.waiting import until
 from .conftest import World, subscribed
 from .fake_catalog import IDENTITY, FakeCluster, service_topic
 
+pytestmark = pytest.mark.ci
+
 WEB = service_topic("web")
 LONG_BEFORE_S = 20.0
 DEFAULT, STALE = Consistency.DEFAULT, Consistency.STALE
@@ -296,7 +298,6 @@ async def test_a_hub_moves_to_a_catalog_that_came_with_its_views_resumed_and_its
         await hub.write(Deregistration("none"))
 
 
-@pytest.mark.long
 async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follows_it_without_a_gap(world: World) -> None:
     for _ in range(3):
         await world.add_catalog()

@@ -20,6 +20,8 @@ from .fake_catalog import FakeCatalog, service_topic
 from .two_catalogs import _real_pace as _real_pace
 from .two_catalogs import running
 
+pytestmark = pytest.mark.ci
+
 WEB, DB = service_topic("web"), service_topic("db")
 
 

@@ -19,6 +19,8 @@ from rostra.views.view import View
 from .conftest import World
 from .fake_catalog import service_topic
 
+pytestmark = pytest.mark.ci
+
 SERVICE_NAMES = ("a", "b", "c", "d")
 TOPICS = (NODES, SERVICES, *map(service_topic, SERVICE_NAMES))
 STEPS = 120
@@ -98,6 +100,7 @@ class Run:
         assert {entry.key: entry for entry in view.entries()} == held, f"{view.topic} is not what it was at {view.index}"
 
 
+@pytest.mark.small_tables
 @pytest.mark.parametrize("seed", range(12))
 async def test_views_end_equal_to_the_catalog_and_no_read_goes_behind_an_acknowledged_write(world: World, seed: int) -> None:
     for number in range(2):

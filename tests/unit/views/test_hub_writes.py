@@ -20,6 +20,8 @@ from tests.support.waiting import until
 from .conftest import World
 from .fake_catalog import NOT_READY, service_topic
 
+pytestmark = pytest.mark.ci
+
 WEB = service_topic("web")
 
 

@@ -162,7 +162,7 @@ async def test_an_assignment_goes_with_its_last_client(assignments: Assignments)
     assert assignments.stats()["xds"]["names"] == "0"
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_there_is_a_limit_for_names(assignments: Assignments) -> None:
     client = Client()
     for number in range(MAX_ASSIGNMENTS):

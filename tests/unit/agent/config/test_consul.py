@@ -15,7 +15,7 @@ from rostra.common.document import SyntaxProblem, read_hcl, read_json
 
 CONSUL = shutil.which("consul")
 
-pytestmark = [pytest.mark.interop, pytest.mark.skipif(CONSUL is None, reason="consul is not on PATH")]
+pytestmark = [pytest.mark.ci, pytest.mark.interop, pytest.mark.skipif(CONSUL is None, reason="consul is not on PATH")]
 
 
 def run(*argv: str) -> subprocess.CompletedProcess[str]:

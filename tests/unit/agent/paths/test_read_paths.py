@@ -37,6 +37,8 @@ from .model import RIGHTS, Ask
 from .readers import http
 from .site import site_with
 
+pytestmark = pytest.mark.ci
+
 LISTS = ("instances", "nodes", "checks", "names")
 GRPC = {
     readers.whole: LISTS,

@@ -209,7 +209,7 @@ async def test_a_server_that_does_not_lead_passes_the_bootstrap_on(
     await stop(follower.task)
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_a_list_that_is_larger_than_a_message_comes_in_order_of_creation(world: World, access: AccessClient) -> None:
     tokens = world.role.driver.state.store.access.tokens
     for number in range(20_000):

@@ -24,6 +24,8 @@ from ..conftest import ADMISSION, World, stop
 from .acl_catalog import HOUR_NS, check_rules, start
 from .admitting import admit, invite
 
+pytestmark = pytest.mark.ci
+
 DAY_NS = 24 * HOUR_NS
 
 

@@ -54,7 +54,7 @@ def records(world: World) -> set[str]:
 
 @pytest.mark.parametrize("engine", [Leases, Raft])
 @in_virtual_time
-@pytest.mark.long
+@pytest.mark.ci
 async def test_the_record_of_a_server_ends_a_while_after_its_lease_whoever_leads(engine: type[Raft], monkeypatch) -> None:
     monkeypatch.setattr("rostra.catalog.admission.leases.KEPT_S", KEPT_S)
     async with cluster() as world:

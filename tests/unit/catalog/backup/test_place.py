@@ -191,7 +191,7 @@ async def test_a_place_that_hangs_is_failing(server, monkeypatch):
         await look
 
 
-@pytest.mark.long  # needs botocore
+@pytest.mark.ci  # needs botocore
 def test_only_a_missing_bucket_proves_that_the_objects_are_gone():
     from botocore.exceptions import ClientError
 

@@ -39,6 +39,7 @@ def _plain(record: Any) -> Any:
     return {name: getattr(record, name) for name in record.__slots__ if name not in ("create_index", "modify_index", "status_since_ns")}
 
 
+@pytest.mark.small_tables
 @given(REQUESTS, REQUESTS, st.lists(COMMANDS, max_size=6), st.data())
 @settings(max_examples=100, deadline=None)
 def test_a_restore_brings_back_everything_and_no_index_goes_back(

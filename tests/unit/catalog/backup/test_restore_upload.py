@@ -57,7 +57,7 @@ async def test_the_temporary_file_has_no_name_and_leaves_room_for_the_log(monkey
     assert book.state.applied_index == 0
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_the_largest_value_is_restored_and_a_larger_one_is_named() -> None:
     book, value = Book(), Random(1).randbytes(MAX_VALUE_BYTES)
     *_, restored = await upload(book, consuls_file(key("largest", Value=value), key("larger", Value=bytes(MAX_VALUE_BYTES + 1))))

@@ -46,7 +46,7 @@ async def resting_server(size, *, leads=True):
 
 @pytest.mark.parametrize("leads", [True, False])
 @in_virtual_time
-@pytest.mark.long
+@pytest.mark.ci
 async def test_work_at_rest_does_not_grow_with_the_catalog(*, leads):
     async def lines(size):
         async with resting_server(size, leads=leads):

@@ -110,6 +110,7 @@ STEPS = st.lists(
 )
 
 
+@pytest.mark.small_tables
 @given(STEPS)
 def test_kept_rows_are_always_those_that_a_new_calculation_gives(steps: list[tuple[str, str, str, HealthStatus]]) -> None:
     fleet = Fleet()

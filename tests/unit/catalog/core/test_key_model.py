@@ -113,6 +113,7 @@ COMMANDS = st.one_of(
 )
 
 
+@pytest.mark.small_tables
 @pytest.mark.parametrize("limit", [deletions.MAX_DELETIONS, 2])
 @given(commands=st.lists(st.tuples(COMMANDS, st.booleans()), max_size=30))
 @settings(max_examples=150, deadline=None)

@@ -27,6 +27,7 @@ from .strategies import (
 )
 
 
+@pytest.mark.small_tables
 @given(REQUESTS, st.data())
 @settings(max_examples=150, deadline=None)
 def test_a_catalog_that_went_through_a_snapshot_ends_with_the_same_bytes(requests: list[Any], data: st.DataObject) -> None:
@@ -42,6 +43,7 @@ def test_a_catalog_that_went_through_a_snapshot_ends_with_the_same_bytes(request
         assert straight.state.topics.of(topic) == restored.state.topics.of(topic)
 
 
+@pytest.mark.small_tables
 @given(REQUESTS)
 @settings(max_examples=150, deadline=None)
 def test_following_what_is_touched_gives_every_topic_as_it_is(requests: list[Any]) -> None:
@@ -65,6 +67,7 @@ def test_following_what_is_touched_gives_every_topic_as_it_is(requests: list[Any
                 assert book.state.topics.of(topic) == book.state.applied_index
 
 
+@pytest.mark.small_tables
 @given(REQUESTS)
 @settings(max_examples=50, deadline=None)
 def test_apply_is_total_whatever_comes_and_indexes_only_grow(requests: list[Any]) -> None:
@@ -132,6 +135,7 @@ def test_bytes_after_the_end_are_refused() -> None:
         load(save(filled()) + b"\0\0\0\0")
 
 
+@pytest.mark.small_tables
 @given(st.binary(max_size=200))
 def test_bytes_that_are_no_snapshot_are_refused(data: bytes) -> None:
     with pytest.raises(Conflict):

@@ -323,6 +323,7 @@ STEPS = st.lists(
 )
 
 
+@pytest.mark.small_tables
 @given(STEPS, st.integers(1, 4), st.randoms(use_true_random=False))
 @settings(max_examples=300, deadline=None)
 def test_a_topic_never_lies_and_a_barrier_never_comes_early(steps: Sequence[tuple[str, str]], ring: int, rng: random.Random) -> None:

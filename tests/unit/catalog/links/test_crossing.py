@@ -13,6 +13,7 @@ from unittest.mock import AsyncMock
 import pytest
 from google.protobuf.message_factory import GetMessageClass
 from grpc import aio
+from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
 from rostra.agent.doors.link_calls import taking_marks
@@ -357,6 +358,16 @@ async def test_the_provider_limits_the_open_calls_of_a_link(linked: Linked) -> N
     calls.pop().cancel()
     await linked.provider.until(lambda: open_calls() == MAX_CALLS - 1)
     assert await services(linked.raw, "") == ["web"]
+
+
+async def test_a_link_that_was_admitted_again_cannot_use_its_old_key(linked):
+    assert await services(linked.channel, MANAGEMENT) == []
+    provider = linked.provider.role
+    record = provider.driver.state.store.access.member(MEMBER)
+    await provider.writes.write(RemoveAccess(AccessKind.TOKEN, node_accessor(MEMBER)))
+    await provider.writes.write(AdmitNode(replace(record, membership=replace(record.membership, key=b"n" * 32)), "", 0))
+    assert provider.driver.state.store.access.member(MEMBER).membership.is_link
+    assert "revoked" in str(await error_of(services(linked.channel, MANAGEMENT)))
 
 
 async def test_a_revocation_is_not_reported_as_an_unknown_token(linked: Linked) -> None:

@@ -25,7 +25,7 @@ from ..conftest import stop
 from ..helpers import service
 from ..two_datacenters import two_datacenters
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.ci
 
 KIND = "datacenter_unreachable"
 

@@ -40,7 +40,7 @@ from ..conftest import EVERYBODY_MANAGES, stop
 from ..helpers import service
 from ..two_datacenters import OTHER, two_datacenters
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.ci
 
 WITHIN_S = 5.0
 FAULTS = ("lose_leader", "hang", "lose_log")

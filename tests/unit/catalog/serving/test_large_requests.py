@@ -45,6 +45,7 @@ def test_the_work_for_a_node_grows_with_its_checks_and_not_faster(monkeypatch: p
     assert work < 20 * len(checks)
 
 
+@pytest.mark.small_tables
 @given(st.lists(st.tuples(st.sampled_from(["", "web"]), st.sampled_from("abc"), st.sampled_from([0, 1, 2]))))
 def test_the_worst_state_is_that_of_the_worst_check(changes: list[tuple[str, str, int]]) -> None:
     passing, faults = int(effects.PASSING), Faults()

@@ -272,6 +272,7 @@ def test_a_long_history_keeps_the_worst_and_the_last_of_each_part() -> None:
     assert {tuple(step[1]) for step in steps} == {("passing",), ("critical",)}
 
 
+@pytest.mark.small_tables
 @given(REQUESTS)
 @settings(max_examples=300, deadline=None)
 def test_the_history_is_what_was_so_at_each_time(requests: list[Any]) -> None:

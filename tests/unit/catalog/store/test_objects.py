@@ -17,6 +17,8 @@ from rostra.v1.keys_pb2 import HISTORY_VERB_ENABLE
 from ..core.acl_state import book as book
 from ..helpers import ID_1, alive, check, load, op, registration, save, service, session
 
+pytestmark = pytest.mark.ci
+
 RECORDS = 300
 
 

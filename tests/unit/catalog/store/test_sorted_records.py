@@ -14,6 +14,8 @@ from rostra.catalog.store import sorted_records
 from rostra.catalog.store.deletions import Deletion
 from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
 
+pytestmark = pytest.mark.ci
+
 KEYS = st.binary(max_size=3)
 
 

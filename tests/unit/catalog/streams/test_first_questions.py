@@ -47,6 +47,7 @@ QUESTIONS = st.tuples(
 READS = st.tuples(st.sampled_from(("web", "DB")), st.sampled_from(((), ("v2",))), st.booleans(), st.sampled_from(Consistency))
 
 
+@pytest.mark.small_tables
 @pytest.mark.parametrize("place", PLACES)
 @settings(max_examples=sized(20, full=500))
 @given(st.lists(registrations(), min_size=3, max_size=8), st.lists(st.tuples(CHANGES, QUESTIONS, READS), min_size=3, max_size=6))

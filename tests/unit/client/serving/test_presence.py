@@ -136,7 +136,7 @@ sys.stdin.read()
 """
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_the_instance_leaves_at_the_end_of_the_process(agent: Agent) -> None:
     """No hook of a server has ended it. The module for gRPC does not import grpcio."""
     variables = {"CONSUL_HTTP_ADDR": agent.address}

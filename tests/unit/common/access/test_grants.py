@@ -61,7 +61,7 @@ def test_a_long_policy_is_read_in_a_thread_and_kept():
     asyncio.run(scenario())
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_a_token_with_too_many_rules_has_no_rights():
     async def scenario():
         lines = []

@@ -140,7 +140,7 @@ def test_length_rules_and_warnings_have_limits() -> None:
 @pytest.mark.parametrize(
     "part", ["x=1 ", '{"', "{", "[", '"\\"', ",", ", ", "/*", "/**/", "<<A\n", "key{", 'a"" ', "\\", "0", '{"key":{"":[{', "key=[],"]
 )
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.timeout(120)
 def test_no_text_takes_quadratic_time(part: str) -> None:
     """The longest texts take less than a second of the processor; a quadratic step takes minutes, and meets the timeout."""

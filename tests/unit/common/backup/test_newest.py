@@ -124,7 +124,7 @@ def test_an_unreadable_file_is_passed_over_only_if_it_is_surely_older(place, rea
     assert place.offered(f"{empty} may be the newest") == [readable]
 
 
-@pytest.mark.long  # needs botocore
+@pytest.mark.ci  # needs botocore
 @pytest.mark.parametrize("failing", [["tuesday.tgz"], ["monday.tgz", "tuesday.tgz"]])
 def test_an_object_that_a_bucket_refuses_for_a_moment_stops_the_choice(place, monkeypatch, failing):
     place.save(A, 10, 0, "monday.tgz")

@@ -40,6 +40,8 @@ from rostra.version import COMMAND_LEVEL
 from tests.support.waiting import until
 from tests.unit.common.role_clients.conftest import IDENTITY, World
 
+pytestmark = pytest.mark.ci
+
 LIMIT_S = 30.0
 WEB = Registration(Node("db1", "127.0.0.9"), service=Service("web", "web", port=80))
 
@@ -239,7 +241,6 @@ async def test_an_entry_that_is_larger_than_a_message_is_watched_like_any_other(
     await world.catalog.deregister(Deregistration("db1"))
 
 
-@pytest.mark.long
 async def test_a_summary_that_is_larger_than_a_message_takes_no_other_service_away(world: World) -> None:
     for number in range(12):
         tags = tuple(f"{number} {each} {'t' * 1000}" for each in range(450))

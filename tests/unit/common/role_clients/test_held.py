@@ -59,7 +59,7 @@ async def client(local: Local) -> AsyncIterator[AgentClient]:
         yield AgentClient(cast("Any", HeldChannel(channel, "local", 600.0)))
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_each_write_is_done_once_while_the_door_closes_and_opens(local: Local, client: AgentClient) -> None:
     local.answers.set()
     acknowledged: list[str] = []

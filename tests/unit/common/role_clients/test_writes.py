@@ -47,7 +47,7 @@ async def test_views_show_a_write_when_it_is_answered(world: World) -> None:
         assert len((await world.hub.read([topic], Consistency.STALE)).views[0]) == number + 1
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_other_tasks_run_while_one_task_writes_without_a_pause(world: World) -> None:
     turns = 0
 

@@ -13,7 +13,7 @@ from rostra.common.rpc.rates import TRY_ELSEWHERE
 from rostra.common.rpc.reasons import BY_KIND, BY_PREFIX
 from rostra.common.rpc.status import DETAIL_KEY, STANDARD_KEY, end_call, error_from_rpc, rpc_from_error
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.ci
 pytest.importorskip("google.rpc.status_pb2", reason="needs the group dev")
 
 from google.rpc.error_details_pb2 import ErrorInfo  # noqa: E402

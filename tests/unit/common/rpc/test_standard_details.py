@@ -8,7 +8,7 @@ import pytest
 from rostra import errors
 from rostra.common.rpc.status import DETAIL_KEY, STANDARD_KEY, rpc_from_error, with_standard_details
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.ci
 pytest.importorskip("google.rpc.status_pb2", reason="needs the group dev")
 
 from google.rpc.error_details_pb2 import BadRequest, RetryInfo  # noqa: E402

@@ -18,6 +18,8 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.ci
+
 OFTENER = {"grpc.keepalive_time_ms": 10}
 TAKEN_OFTENER = {"grpc.http2.min_ping_interval_without_data_ms": 100}
 GIVEN_UP_SOONER = {"grpc.keepalive_timeout_ms": 20, "grpc.http2.ping_timeout_ms": 20}
@@ -100,7 +102,6 @@ def in_short(monkeypatch: pytest.MonkeyPatch) -> None:
     shorten(monkeypatch, doors, "_OPTIONS", TAKEN_OFTENER)
 
 
-@pytest.mark.long
 async def test_a_stream_on_which_nothing_is_said_stays(tmp_path: Path) -> None:
     async with quiet_door(tmp_path) as path, channels.connect(f"unix:{path}") as channel:
         stub: Any = gossip_pb2_grpc.GossipServiceStub(channel)
@@ -133,7 +134,6 @@ async def test_a_stream_over_a_dead_connection_breaks_and_the_next_has_a_new_one
             server.close()
 
 
-@pytest.mark.long
 async def test_a_door_ends_the_stream_of_a_client_that_answers_no_ping(tmp_path: Path) -> None:
     began, ended = asyncio.Event(), asyncio.Event()
 

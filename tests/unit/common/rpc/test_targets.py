@@ -62,7 +62,7 @@ asyncio.run(main())
 """
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.skipif(not (shutil.which("unshare") and shutil.which("ip")), reason="needs unshare and ip on PATH")
 def test_all_addresses_of_ipv4_are_none_of_ipv6() -> None:
     """gRPC takes 0.0.0.0 for both. In a network of its own, where nobody else can reach the port."""

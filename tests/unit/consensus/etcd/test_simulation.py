@@ -22,6 +22,8 @@ from tests.support.virtual_time import run
 from .link import Faults
 from .servers import KEYS, Cluster
 
+pytestmark = pytest.mark.ci
+
 SEEDS = range(int(os.environ.get("ROSTRA_ETCD_SEEDS", "4")))
 NAMES = ("a", "b", "c")
 FAULTS = Faults(lost_request=0.02, lost_answer=0.03, late=0.03, broken_watch=0.02)

@@ -35,8 +35,9 @@ def test_at_most_one_of_two_clusters_is_abandoned(servers: list[SeenServer], mov
     assert {each.cluster_id: target for each in servers if (target := cluster_to_join(each.cluster_id, servers))} == moves
 
 
+@pytest.mark.parametrize("elections", [1, 3])
 @in_virtual_time
-async def test_an_election_does_not_restart_the_agent_but_a_lost_quorum_does() -> None:
+async def test_an_election_does_not_restart_the_agent_but_a_lost_quorum_does(elections) -> None:
     leaders = {"1": "other", "2": ""}
     members = [
         Member(each, f"127.0.0.{each}", 8301, {"port": each, "cluster": each, "dev_join": "1"}, MemberStatus.ALIVE, 1) for each in leaders
@@ -48,10 +49,12 @@ async def test_an_election_does_not_restart_the_agent_but_a_lost_quorum_does() -
     surroundings: Any = SimpleNamespace(alive=lambda: members, ask_status=ask_status, cluster_id=lambda: "2")
     restarts: list[Sequence[str]] = []
     task = asyncio.create_task(DevMerge(surroundings, surroundings, restarts.append).run())
-    await asyncio.sleep(2.5)
-    leaders["2"] = "own"
-    await asyncio.sleep(10)
-    assert restarts == []
+    for _ in range(elections):
+        leaders["2"] = ""
+        await asyncio.sleep(2.5)
+        leaders["2"] = "own"
+        await asyncio.sleep(10)
+        assert restarts == []
     leaders["2"] = ""
     await asyncio.sleep(10)
     assert restarts == [["127.0.0.1:8301"]]

@@ -23,6 +23,8 @@ from tests.support.waiting import until
 
 from .network import cluster, leader_of
 
+pytestmark = pytest.mark.ci
+
 
 async def applied_commands(server: Consensus, index: int) -> list[bytes]:
     """What a state machine of that server sees up to ``index``."""

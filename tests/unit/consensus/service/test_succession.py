@@ -29,6 +29,8 @@ from tests.unit.consensus.storage.stored import snapshot
 
 from .servers import WITHIN_S, Catalog, Servers, raft
 
+pytestmark = pytest.mark.ci
+
 Fault = Callable[[Servers, Consensus, bool], None]
 
 

@@ -72,7 +72,7 @@ def test_the_same_question_over_tcp_is_not_answered_from_what_was_cut_for_udp() 
 
 
 @pytest.mark.parametrize("alone", [True, False])
-@pytest.mark.long
+@pytest.mark.ci
 def test_every_instance_comes_first_about_as_often_alone_and_in_a_crowd(alone: bool) -> None:
     catalog = Catalog()
     catalog.add(*(make_instance(catalog.node(f"n{i}", f"10.0.0.{i}"), "web") for i in range(5)))
@@ -87,7 +87,7 @@ def test_every_instance_comes_first_about_as_often_alone_and_in_a_crowd(alone: b
     assert min(first.values()) > 250
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_twice_the_weight_comes_first_twice_as_often_and_weight_0_last() -> None:
     catalog = Catalog()
     for name, weight, status in (("a", 2, None), ("b", 1, None), ("z", 5, WARNING)):
@@ -113,7 +113,7 @@ def test_what_is_kept_is_bounded_whatever_is_asked() -> None:
     assert sum(finished.size for half in (store._young, store._old) for finished in half.values()) <= 11_000
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_a_storm_of_names_that_do_not_exist_takes_no_more_memory_than_that() -> None:
     catalog = Catalog()
     catalog.node("n1")

@@ -70,7 +70,7 @@ UNTOUCHED = [
 ]
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_ten_thousand_writes_of_others_wake_nobody(world: World) -> None:
     kept = Registration(Node("kept", "127.0.0.1", meta={"rack": "7"}), service=Service("web", "web", tags=("x",), port=80))
     world.hub.apply(kept)

@@ -12,6 +12,8 @@ import pytest
 
 from ..conftest import World
 
+pytestmark = pytest.mark.ci
+
 LEAVES: list[Any] = [None, True, False, 0, -1, 1.5, 10**30, "", "x", "10s", "\u0000", "\U0001f600", "a" * 300, [], {}, "dc1", "passing"]
 
 
@@ -30,6 +32,7 @@ def known_names(document: dict[str, Any]) -> list[str]:
     return [*sorted({name for schema in schemas for name in schema.get("properties", {})}), "odd"]
 
 
+@pytest.mark.small_tables
 @pytest.mark.parametrize("seed", range(4))
 async def test_no_body_makes_it_fail(world: World, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rostra.catalog.sessions.servicer.NEW_MEMBER_S", 0.0)  # each session would wait for a node that nobody registers
@@ -53,6 +56,7 @@ async def test_no_body_makes_it_fail(world: World, seed: int, monkeypatch: pytes
             assert answer.status < 500 or (refused and answer.text != "internal error"), (route.path, encoded, answer.text)
 
 
+@pytest.mark.small_tables
 @pytest.mark.parametrize("seed", range(4))
 async def test_no_target_makes_it_fail(world: World, seed: int) -> None:
     rng = random.Random(seed)

@@ -56,7 +56,7 @@ SENDERS = [
 ]
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_a_write_is_answered_the_same_with_and_without_shortcuts(world: World) -> None:
     fill(world)
     connection = await world.connect()
@@ -123,7 +123,7 @@ async def test_requests_answer_the_same_one_by_one_pipelined_or_in_pieces(world:
     await tearing
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_thousands_of_requests_in_one_chunk_are_answered_in_order(world: World) -> None:
     fill(world)
     connection = await world.connect()
@@ -158,7 +158,7 @@ async def test_heads_with_a_body_or_an_index_are_not_remembered(world: World) ->
     assert not world.role.door.memo._heads
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_the_memo_is_bounded(world: World) -> None:
     connection = await world.connect()
     for number in range(1100):

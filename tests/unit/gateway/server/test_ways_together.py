@@ -23,6 +23,8 @@ from tests.support.waiting import until
 from ..conftest import World
 from .dialects import DATE, DIALECTS, expected, fill, random_target
 
+pytestmark = pytest.mark.ci
+
 CLIENTS = 14
 LENGTH = re.compile(rb"Content-Length: (\d+)\r\n")
 
@@ -130,6 +132,7 @@ class Client:
             await asyncio.sleep(0)
 
 
+@pytest.mark.small_tables
 @pytest.mark.parametrize("seed", range(6))
 async def test_each_client_gets_its_answers_byte_for_byte_whatever_the_others_do(world: World, seed: int) -> None:
     rng = random.Random(seed)

@@ -74,7 +74,7 @@ def member() -> Member:
     return Member()
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_one_call_into_the_core_takes_in_a_bounded_number_of_ten_thousand_rows(member: Member) -> None:
     remote = push_pull(map(row, range(10_000)), names=10_000)
     answer = member.core.receive_stream(remote, NOW)
@@ -117,7 +117,7 @@ def test_a_join_is_done_when_the_last_row_is_in_and_not_before(member: Member) -
     assert member.core.is_settled
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_a_peer_that_knows_what_we_know_costs_no_row_decoded(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     rows = [row(number, RowState.LEFT if number % 10 == 0 else RowState.ALIVE) for number in range(2000)]
     alive = [row(number) for number in range(2000)]

@@ -106,7 +106,7 @@ def test_a_member_that_was_forced_to_leave_before_it_is_recalled_has_left() -> N
 
 
 @pytest.mark.parametrize("clients", [10, 1000])
-@pytest.mark.long
+@pytest.mark.ci
 def test_a_pool_without_servers_tries_each_of_them_a_few_times_in_every_round(clients: int) -> None:
     members = SerfMembers("c0", LAN, random.Random(1))
     for number in range(clients):

@@ -252,7 +252,7 @@ def test_a_member_that_was_cut_off_calls_each_time(met: Bench) -> None:
     assert all(met.choose_failed() == NODE.address for _ in range(100))
 
 
-@pytest.mark.long
+@pytest.mark.ci
 def test_more_members_than_there_can_be_push_out_those_gone_the_longest(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "MEMBERS", 5000)
     for number in range(20_000):  # each comes, fails, and is not there any more when others come

@@ -241,7 +241,7 @@ PACKETS = sized(25_000, full=50_000)
 STREAMS = sized(2_000, full=4_000)
 
 
-@pytest.mark.long
+@pytest.mark.ci
 @pytest.mark.timeout(900)
 def test_mutated_packets_and_streams_never_break_a_member() -> None:
     """Fixed seed. Whatever arrives, the core keeps its bounds and its own place in the pool."""

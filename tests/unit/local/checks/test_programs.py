@@ -122,7 +122,7 @@ def test_scripts_run_where_the_system_has_no_pidfd_open(number: int, monkeypatch
     assert asyncio.run(sh("true")).status is PASSING
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_a_script_that_closes_its_output_costs_nothing_while_it_goes_on() -> None:
     gc.collect()  # which would be counted, too
     before = sum(psutil.Process().cpu_times()[:2])
@@ -140,7 +140,7 @@ def zombies() -> list[int]:
     return [child.pid for child in psutil.Process().children() if child.status() == psutil.STATUS_ZOMBIE]
 
 
-@pytest.mark.long
+@pytest.mark.ci
 async def test_runs_leave_nothing_open_and_no_zombies() -> None:
     await sh("true")
     files, ended = open_files(), zombies()

@@ -290,7 +290,7 @@ async def test_a_full_disk_delays_only_the_instance_that_has_something_stored(tm
 
 
 @in_virtual_time
-@pytest.mark.long
+@pytest.mark.ci
 async def test_a_long_list_is_applied_in_steps_and_one_change_in_it_is_cheap() -> None:
     groups = [box(str(number)) for number in range(1000)]
     async with living() as life:

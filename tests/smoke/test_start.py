@@ -13,9 +13,9 @@ import pytest
 from rostra.version import VERSION
 from tests.support.system import children, files_below, listeners, written_files
 
-from .conftest import Start
-from .harness.deployment import HOST, Deployment, dev_agent
-from .harness.program import Program, this_rostra
+from ..process.conftest import Start
+from ..process.harness.deployment import HOST, Deployment, dev_agent
+from ..process.harness.program import Program, this_rostra
 
 pytestmark = pytest.mark.process
 

@@ -1,4 +1,4 @@
-"""Rules about the tests themselves, which keep them independent of the machine's load (CONTRIBUTING.md, "Checks")."""
+"""Rules about the tests themselves, which keep them independent of the machine's load (CONTRIBUTING.md, "Writing a test")."""
 
 from __future__ import annotations
 
@@ -6,11 +6,8 @@ import ast
 import gc
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
-import pytest
-
-from tests.conftest import GUARDS, LONG, SHORT, TESTS, is_long
+from tests.support.tiers import DEFAULT_TIERS, TESTS
 from tests.support.work import counted_lines
 
 VIRTUAL = re.compile(r"virtual_time import .*\b(run|in_virtual_time)\b|import virtual_time|virtual_agent import")
@@ -74,14 +71,20 @@ def test_the_rules_find_what_they_forbid() -> None:
 
 
 def test_every_listed_path_exists() -> None:
-    assert [name for name in (*LONG, *SHORT, *GUARDS, *MAY_SLEEP, *MAY_MEASURE) if not (TESTS / name).exists()] == []
+    assert [name for name in (*DEFAULT_TIERS, *MAY_SLEEP, *MAY_MEASURE) if not (TESTS / name).exists()] == []
 
 
-@pytest.mark.parametrize(
-    ("path", "expected"), [("interop/dns", True), ("process/faults/test_faults.py", True), ("process", False), ("unit/dns", False)]
-)
-def test_a_folder_is_long_if_all_its_tests_are(path: str, expected: bool) -> None:
-    assert is_long(TESTS / Path(path)) is expected
+def imported_test_files(text):
+    """Returns the names in import statements that start with ``test_``."""
+    statements = re.findall(r"(?m)^ *(?:from \S+ )?import (?:\([^)]*|[^#\n]*)", text)
+    return re.findall(r"\btest_\w+", " ".join(statements))
+
+
+def test_no_file_imports_a_test_file():
+    """Move shared code into a module whose name does not start with ``test_``."""
+    text = "from .test_a import b\nfrom . import (\n    test_c,\n)\nimport tests.test_d\nimport pytest_e"
+    assert imported_test_files(text) == ["test_a", "test_c", "test_d"]
+    assert {path: found for path in TESTS.rglob("*.py") if (found := imported_test_files(path.read_text()))} == {}
 
 
 def test_the_garbage_of_earlier_tests_is_not_counted_as_work():

@@ -14,7 +14,7 @@ import pytest
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..harness.deployment import HOST, Deployment
+from ..process.harness.deployment import HOST, Deployment
 
 pytestmark = pytest.mark.process
 
@@ -90,6 +90,7 @@ def test_bytes_that_are_no_dns_message_harm_nobody(node: Deployment) -> None:
     assert node.dns.addresses(f"{node.node}.node.consul") == [HOST]
 
 
+@pytest.mark.ci
 @pytest.mark.interop("dig")
 @pytest.mark.parametrize("transport", ["+notcp", "+tcp"])
 def test_dig_reads_the_answers(node: Deployment, transport: str) -> None:

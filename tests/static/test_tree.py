@@ -17,8 +17,7 @@ ROOT = Path(__file__).parents[2]
 SOURCE_ROOTS = ("services", "gateway", "proto")
 ROLES = ("gossip", "consensus", "catalog", "dns", "local", "gateway")
 CORES = {
-    "common": "access/* filters/* model/[!c]* model/c[ah]* model/commands model/conditions model/consistency model/coordinates "
-    "backup/[!ps]* backup/schedule backup/soundness agent_api/guard agent_api/rules",
+    "common": "access/* filters/* model/* backup/* agent_api/guard agent_api/rules",
     "views": "barriers failover preference view",
     "gossip": "wire/* swim/* serf/* core effects",
     "consensus": "core/*",
@@ -29,11 +28,19 @@ CORES = {
     "serving/key_reads serving/transaction_reads queries/results serving/access_reads "
     "selection/pages selection/selector selection/sieve serving/command_rights sessions/timers backup/retention "
     "sessions/timer_queue agentless/timers",
-    "dns": "core/[!s]* core/service_answers",  # the settings name the type of a TLS context
+    "dns": "core/*",
     "local": "core event_buffer external/core external/rules external/share refusals spellings tags/overrides",
     "xds": "endpoints names resources session",
 }
 """The folders and files that are pure protocol, or maths, or values."""
+NOT_CORES = {
+    "common/backup/places",  # logs
+    "common/backup/seal",  # draws keys from the system
+    "common/backup/sources",  # reads in a thread
+    "common/model/consensus",  # names a type of asyncio
+    "dns/core/settings",  # names the type of a TLS context
+}
+"""The only exemptions from ``CORES``."""
 IMPURE = {"asyncio", "grpc", "socket", "ssl", "time", "threading", "subprocess", "select", "selectors", "uvloop", "logging"}
 GLOBAL_RANDOM = {
     *(f"random.{name}" for name in ("random", "uniform", "randrange", "randint", "choice", "choices", "shuffle", "sample", "getrandbits")),
@@ -99,7 +106,8 @@ def cores() -> dict[str, list[Path]]:
 
 
 def core_files() -> list[Path]:
-    return [path for paths in cores().values() for path in paths]
+    exempt = {ROOT / "services/rostra" / f"{name}.py" for name in NOT_CORES}
+    return [path for paths in cores().values() for path in paths if path not in exempt]
 
 
 def folders(*packages: str) -> list[Path]:
@@ -231,7 +239,6 @@ def test_client_commands_import_no_server_library() -> None:
     assert {path: modules for path, modules in found.items() if modules} == {}
 
 
-@pytest.mark.long
 def test_the_reference_is_what_the_code_gives() -> None:
     done = subprocess.run(
         [sys.executable, ROOT / "docs/reference/generate.py", "--check"], capture_output=True, text=True, timeout=100, check=False

@@ -25,7 +25,7 @@ from rostra.v1.common_pb2 import CONSISTENCY_CONSISTENT, CONSISTENCY_STALE, Erro
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from .harness.deployment import HOST, Deployment
+from ..process.harness.deployment import HOST, Deployment
 
 pytestmark = pytest.mark.process
 

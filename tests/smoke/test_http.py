@@ -11,8 +11,8 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from .harness.deployment import HOST, Deployment
-from .harness.http import PLAIN, index_of
+from ..process.harness.deployment import HOST, Deployment
+from ..process.harness.http import PLAIN, index_of
 
 pytestmark = pytest.mark.process
 

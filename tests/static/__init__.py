@@ -1,0 +1,1 @@
+"""Rules about the source tree, the contracts, the manual and the tests."""
