@@ -68,7 +68,8 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return result
 
 
-_stopped: list[asyncio.AbstractEventLoop] = []
+_stopped: dict[asyncio.AbstractEventLoop, Callable[[float], None]] = {}
+"""The loops with a stopped clock, and the function that moves each."""
 
 
 def _governed(real: Callable[[], float], fake: Callable[[asyncio.AbstractEventLoop], float]) -> Callable[[], float]:
@@ -128,6 +129,9 @@ def slow_turns(turn_s: float) -> Iterator[None]:
 def stopped_clock() -> Iterator[Callable[[float], None]]:
     """Stops the clock of the running loop, and yields a function that moves it. Work that ends in the block has waited for no timer."""
     loop = asyncio.get_running_loop()
+    if loop in _stopped:
+        yield _stopped[loop]
+        return
     now = loop.time()
 
     def move(seconds: float) -> None:
@@ -135,11 +139,11 @@ def stopped_clock() -> Iterator[Callable[[float], None]]:
         now += seconds
 
     setattr(loop, "time", lambda: now)
-    _stopped.append(loop)
+    _stopped[loop] = move
     try:
         yield move
     finally:
-        _stopped.remove(loop)
+        del _stopped[loop]
         ahead_s = now - asyncio.BaseEventLoop.time(loop)
         setattr(loop, "time", lambda: asyncio.BaseEventLoop.time(loop) + ahead_s)
 

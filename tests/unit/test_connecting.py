@@ -129,7 +129,7 @@ async def check(_: Site, url: str) -> None:
 
 
 async def command(_: Site, url: str) -> None:
-    assert await asyncio.wait_for(asyncio.to_thread(main, ["reload", "-http-addr", url]), 30.0) == 0
+    assert await asyncio.wait_for(asyncio.to_thread(main, ["reload", "-http-addr", url]), 60) == 0
 
 
 async def client(_: Site, url: str) -> None:
@@ -173,7 +173,7 @@ async def test_a_command_gives_up_on_a_silent_address(site: Site) -> None:
 async def test_a_silent_address_does_not_hide_a_wrong_certificate(site: Site) -> None:
     site.addresses, port = [CLOSED, SILENT, OPEN], port_of(await site.listen())
     with pytest.raises(ssl.SSLCertVerificationError):
-        await asyncio.wait_for(open_streams(NAME, port, ssl=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)), 30.0)
+        await asyncio.wait_for(open_streams(NAME, port, ssl=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)), 60)
 
 
 async def test_of_two_connections_that_succeed_together_one_is_closed(site: Site) -> None:

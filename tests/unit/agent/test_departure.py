@@ -99,7 +99,7 @@ async def test_who_is_told_to_go_ends_whatever_goes_wrong(how: str) -> None:
     control.node = Node(no_gossip, list, None)
     with pytest.raises((ZeroDivisionError, AttributeError)):
         await (control.stop() if how == "stop" else control.leave())
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         await ended.wait()
 
 

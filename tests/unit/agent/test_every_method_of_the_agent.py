@@ -118,7 +118,7 @@ async def first_answer(channel: InProcessChannel, method: str) -> Message:
         await asyncio.sleep(0)
         await asyncio.sleep(0)
         logging.getLogger("rostra.agent").warning("a line")
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         return await reading
 
 

@@ -7,6 +7,7 @@ import contextlib
 import random
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from grpc import aio
@@ -48,7 +49,7 @@ from .fake_gossip_servicer import FakeGossip
 from .helpers import member
 
 HOLD_S = 60.0
-"""Generous, so that no call expires on a slow machine. A test of expiry skips this time."""
+"""Generous, so that no call expires on a slow machine. A test of expiry uses ``World.short_hold``."""
 
 
 ADMISSION = AdmissionSettings(fingerprint=b"f", domain="consul.", own_secret="own", heritage=lambda: Heritage("a", "k", (b"g",), "consul."))
@@ -104,6 +105,12 @@ class World:
         self.snapshots = SnapshotClient(channel)
         self.streams = CatalogStreamClient(channel, IDENTITY, "dns")
         self.task = asyncio.create_task(self.role.run())
+
+    @contextlib.contextmanager
+    def short_hold(self, hold_s=0.05):
+        """Shortens the hold time of reads and writes, for calls that must expire."""
+        with patch.object(self.role.reads, "_hold_s", hold_s), patch.object(self.role.writes, "_hold_s", hold_s):
+            yield
 
     async def show_issuer(self) -> None:
         """Gossip shows that this server admits, and it has stored its own token."""

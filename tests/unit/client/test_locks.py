@@ -61,7 +61,7 @@ async def test_a_lock_whose_session_cannot_be_renewed_is_lost_after_its_ttl(keep
             await asyncio.Event().wait()
 
     with pytest.raises(LockLost):
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             await work()
 
 

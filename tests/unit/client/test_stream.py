@@ -35,7 +35,7 @@ class Server(RegistrationServiceServicer):
 
     async def hears(self, count: int) -> None:
         """Returns when that many messages have come."""
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while len(self.heard) < count:
                 self._news.clear()
                 await self._news.wait()

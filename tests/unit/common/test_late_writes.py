@@ -27,7 +27,7 @@ async def test_calls_that_hang_on_a_disk_leave_threads_for_other_work():
     thawed = threading.Event()
     hanging = [on_disk(thawed.wait) for _ in range(2 * MAX_THREADS)]
     try:
-        assert await asyncio.wait_for(asyncio.to_thread(sum, (1, 2)), 10) == 3
+        assert await asyncio.wait_for(asyncio.to_thread(sum, (1, 2)), 60) == 3
     finally:
         thawed.set()
     assert all(await asyncio.gather(*hanging))

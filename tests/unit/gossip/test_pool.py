@@ -411,13 +411,14 @@ async def test_streams_together_hold_only_so_much_that_is_incomplete(pools: Pool
 
 
 async def test_a_large_state_is_exchanged_whole(pools: Pools) -> None:
-    a = await pools.start("a", timing=LAN)
+    unprobed = structs.replace(LAN, probe_interval_s=1e9)  # a joining node skips members that are suspected
+    a = await pools.start("a", timing=unprobed)
     for number in range(300):
         tags = encode_tags({"id": f"{number:036}", "role": "test"})
         member = Alive(incarnation=1, node=f"n{number}", ip=bytes((127, 9, 9, 9)), port=9, meta=tags, versions=bytes(OURS))
         a._driver._on_packet(encode_message(member), Address.parse("127.9.9.9", 9))  # by no socket, which may lose one
     assert len(a.members()) == 301
-    b = await pools.start("b", timing=LAN)
+    b = await pools.start("b", timing=unprobed)
     assert [result.error for result in await b.join([str(a.address)])] == [""]
     assert len(b.members()) == 302
 

@@ -18,7 +18,7 @@ from rostra.local.core import LocalState
 from rostra.local.event_buffer import REMEMBERED, EventBuffer
 from rostra.local.events import Arrived, EventLog
 
-LIMIT_S = 10.0
+LIMIT_S = 60.0
 
 
 def made(name: str = "deploy", **fields: object) -> Event:

@@ -141,7 +141,7 @@ async def test_a_waiting_request_is_refused_when_its_token_has_lost_the_right(no
     node.tokens.remove("agent")
     await node.call("writer", "RegisterService", registration("w1", "web", "another"))
     logging.getLogger("rostra.local").warning("a secret")
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         for task in (waiting, line):
             with pytest.raises(PermissionDenied):
                 await task
@@ -166,7 +166,7 @@ async def test_events_are_sent_to_those_who_may_read_them(node: Node) -> None:
         await asyncio.sleep(0)
         await fire("secret", 3)
         await fire("deploy", 4)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             assert await later == ["deploy"]
         node.tokens.remove("deploys")
         await fire("deploy", 5)

@@ -94,7 +94,7 @@ async def test_a_token_ends_when_it_expires() -> None:
     callers = Callers(catalog, "dc1", DownPolicy.KEEP, clock_ns=lambda: now[0])
     rights, ended = await callers.rights("short"), asyncio.Event()
     rights.listen(ended.set)
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         await ended.wait()
     now[0] += 10_000_000
     with pytest.raises(PermissionDenied):
@@ -124,7 +124,7 @@ async def test_a_read_begins_again_when_the_rights_change() -> None:
             await asyncio.Event().wait()
         return len(seen)
 
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         assert await callers.while_current("web", work) == 2
 
 

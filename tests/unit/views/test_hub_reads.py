@@ -14,7 +14,7 @@ from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.reader import BarrierReader, Reader, Reading, Writer
 from rostra.views.view import View
-from tests.support.virtual_time import pending_for, skip
+from tests.support.virtual_time import pending_for, skip, stopped_clock
 from tests.support.waiting import until
 
 from .conftest import World, only_old, only_today, subscribed
@@ -82,10 +82,11 @@ async def test_a_catalog_in_this_process_that_knows_is_asked_beside_the_stream(w
     await subscribed(hub, WEB)
     asked = len(catalog.barriers)
     catalog.knows_at_once = True
-    for number in range(1, 30):
-        index = world.cluster.register(f"n{number}", "web")
-        assert (await hub.read([WEB], DEFAULT)).views[0].index == index
-        await hub.read([WEB], DEFAULT)
+    with stopped_clock():
+        for number in range(1, 30):
+            index = world.cluster.register(f"n{number}", "web")
+            assert (await hub.read([WEB], DEFAULT)).views[0].index == index
+            await hub.read([WEB], DEFAULT)
     assert catalog.reached_at_once >= 29
     assert len(catalog.barriers) - asked <= 30, "only where a delta was still under way"
 

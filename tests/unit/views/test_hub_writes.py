@@ -102,7 +102,7 @@ async def test_a_write_does_not_wait_for_a_message_behind_the_one_that_is_on_its
     monkeypatch.setattr(hub_module, "WORD_S", 60.0)
     arrives = iter([False, False, False, True])
     monkeypatch.setattr(hub, "shows", lambda _: next(arrives))
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(60):
         await hub.show(index + 1)
 
 

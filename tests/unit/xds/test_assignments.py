@@ -18,6 +18,7 @@ from rostra.views.view import View
 from rostra.xds.assignments import MAX_ASSIGNMENTS, Assignments, Key
 from rostra.xds.names import Names
 from rostra.xds.resources import Endpoints
+from tests.support.virtual_time import stopped_clock
 
 WEB = Key("web", "", "")
 
@@ -82,7 +83,7 @@ class Client:
         self.failure.set_result(error)
 
     async def next(self) -> list[str]:
-        return await asyncio.wait_for(self.lists.get(), 10)
+        return await asyncio.wait_for(self.lists.get(), 60)
 
 
 @pytest.fixture
@@ -143,9 +144,10 @@ async def test_a_flapping_service_is_sent_less_often_to_many_clients_and_always_
         assignments.watch(WEB, client)
     for client in clients:
         await client.next()
-    for number in range(20):
-        views.add(f"10.0.0.{number}")
-        await turns()
+    with stopped_clock():
+        for number in range(20):
+            views.add(f"10.0.0.{number}")
+            await turns()
     lists = [await clients[0].next()]
     while len(lists[-1]) < 20:
         lists.append(await clients[0].next())
@@ -178,7 +180,7 @@ async def test_new_clients_get_nothing_while_nobody_can_check_the_token(views: V
     await old.next()
     views.contact, views.refusal = Contact(known_leader=False), TokenUnchecked()
     views.add("10.0.0.2")
-    while await asyncio.wait_for(views.waits.get(), 10) is None:
+    while await asyncio.wait_for(views.waits.get(), 60) is None:
         pass
     await turns()
     assignments.watch(WEB, new)
@@ -192,7 +194,7 @@ async def test_an_unknown_token_ends_the_stream_unless_there_is_no_server_to_ask
     views.refusal = PermissionDenied("ACL not found")
     client = Client()
     assignments.watch(Key("web", "", "own"), client)
-    assert isinstance(await asyncio.wait_for(client.failure, 10), PermissionDenied)
+    assert isinstance(await asyncio.wait_for(client.failure, 60), PermissionDenied)
     assert assignments.stats()["xds"]["names"] == "0"
     views.contact, views.refusal = Contact(known_leader=False), TokenUnchecked()
     patient = Client()

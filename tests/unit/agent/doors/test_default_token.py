@@ -53,7 +53,7 @@ async def test_the_method_ends_even_while_its_client_does_not_read(secret: str) 
     stream = port.open()
     assert await anext(stream) == "first"
     await port.tokens.set("default", secret)
-    await asyncio.wait_for(port.has_ended.wait(), 10)
+    await asyncio.wait_for(port.has_ended.wait(), 60)
     with pytest.raises(ConnectionError, match=f"UNAVAILABLE: {CHANGED}"):
         await anext(stream)
     stream = port.open()

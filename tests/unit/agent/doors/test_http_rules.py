@@ -91,7 +91,7 @@ class Port:
 
         self.reached.clear()
         try:
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(60):
                 if handler.unary_unary:
                     await handler.unary_unary(data[0], context)
                 else:

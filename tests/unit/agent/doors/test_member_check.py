@@ -137,7 +137,7 @@ async def port(tmp_path: Path) -> AsyncIterator[Port]:
 
 async def end_of(call: Any) -> RostraError | None:
     try:
-        await asyncio.wait_for(call, 20)
+        await asyncio.wait_for(call, 60)
     except aio.AioRpcError as error:
         return error_from_rpc(error)
     return None

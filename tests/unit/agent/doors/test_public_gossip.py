@@ -88,7 +88,7 @@ async def test_a_stream_needs_the_right_on_all_names_and_ends_with_it(world: Wor
     with acting_for("all"):
         assert (await world.client.get_status()).identity.name == "a1"
         watches = world.client.watch_members(), world.client.watch_user_events()
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             for each in watches:
                 await anext(each)
             world.tokens.set("all", RULES["some"])

@@ -134,7 +134,7 @@ async def test_reads_snapshots_and_attachments_use_log_indexes_after_a_jump(worl
 async def test_barriers_have_the_indexes_that_clients_see(world, knows_at_once):
     world.consensus.knows_at_once = knows_at_once
     world.consensus.do(RestorePart(bytes(16), 0, packed(b""), last=False, lowest_index=MARGIN))
-    hub = Hub(FixedUpstreams([Upstream("here", world.channel)]), IDENTITY, hold_s=20.0)
+    hub = Hub(FixedUpstreams([Upstream("here", world.channel)]), IDENTITY, hold_s=60.0)
     task = asyncio.create_task(hub.run())
     try:
         for _ in range(2):

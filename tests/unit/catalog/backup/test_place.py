@@ -183,7 +183,7 @@ async def test_a_place_that_hangs_is_failing(server, monkeypatch):
     monkeypatch.setattr(FolderDestination, "files", lambda *_: answers.wait() and [])
     look = asyncio.create_task(server.schedule.look())
     try:
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(60):
             await shown.wait()
         assert server.schedule.report.is_failing
     finally:

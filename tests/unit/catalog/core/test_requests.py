@@ -10,9 +10,9 @@ from rostra.common.model.catalog import Deregistration, HealthStatus
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import BadRequest, NoLeader, Unavailable, UnknownOutcome, Unsupported
-from tests.support.virtual_time import pending_for, stopped_clock
+from tests.support.virtual_time import pending_for, skip, stopped_clock
 
-from ..conftest import HOLD_S, World
+from ..conftest import World
 from ..helpers import ID_1, check, registration, service
 
 STALE = ReadOptions(Consistency.STALE)
@@ -35,27 +35,33 @@ async def test_a_write_survives_a_broken_stream_and_is_done_once(near: World) ->
 
 async def test_a_write_that_is_never_answered_has_an_unknown_outcome(near: World) -> None:
     near.consensus.deaf = True
-    with pytest.raises(UnknownOutcome):
-        await near.client.register(registration("a"))
+    with near.short_hold(0.2), pytest.raises(UnknownOutcome):
+        await pending_for(0.15, near.client.register(registration("a")))
 
 
 async def test_a_write_without_consensus_is_definitely_not_done(near: World) -> None:
     near.consensus.down = True
     near.consensus.break_streams()
     await near.until(lambda: not near.role.driver.attached)
-    with pytest.raises(NoLeader):
+    with near.short_hold(), pytest.raises(NoLeader):
         await near.client.register(registration("a"))
 
 
 async def test_without_a_leader_default_reads_wait_the_hold_time_and_later_ones_fail_at_once(world: World) -> None:
     world.role.leadership._clock = lambda: asyncio.get_running_loop().time()
     await world.client.register(registration("a"))
-    world.consensus.lead(0)
-    await world.until(lambda: not world.role.leadership.contact(0).known_leader)
-    with pytest.raises(NoLeader, match="No cluster leader"):
-        await pending_for(HOLD_S / 2, world.client.list_nodes())
-    with stopped_clock(), pytest.raises(NoLeader):
-        await world.client.list_nodes(ReadOptions(Consistency.CONSISTENT))
+    with world.short_hold(1.5), stopped_clock() as move:
+        world.consensus.lead(0)
+        while world.role.leadership.contact(0).known_leader:
+            await skip(0)
+        read = asyncio.ensure_future(world.client.list_nodes())
+        await skip(1.4)
+        assert not read.done()
+        move(0.2)
+        with pytest.raises(NoLeader, match="No cluster leader"):
+            await read
+        with pytest.raises(NoLeader):
+            await world.client.list_nodes(ReadOptions(Consistency.CONSISTENT))
     stale = await world.client.list_nodes(STALE)
     assert [node.name for node in stale.value] == ["a"]
     assert not stale.known_leader
@@ -70,7 +76,7 @@ async def test_a_dead_consensus_leaves_stale_reads(near: World) -> None:
     near.consensus.down = True
     near.consensus.break_streams()
     assert [node.name for node in (await near.client.list_nodes(STALE)).value] == ["a"]
-    with pytest.raises(NoLeader):
+    with near.short_hold(), pytest.raises(NoLeader):
         await near.client.list_nodes()
 
 

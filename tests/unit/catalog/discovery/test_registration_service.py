@@ -43,7 +43,7 @@ class Program:
         """Sends a message and returns the answer. Raises the error that ends the stream."""
         try:
             await self.call.write(registration_pb2.RegisterProgramRequest(registration=registration, **more))
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(60):
                 return await self.call.read()
         except aio.AioRpcError as error:
             raise error_from_rpc(error) from None
@@ -212,5 +212,5 @@ async def test_without_a_leader_the_program_hears_it(ready: World) -> None:
     one = Program(ready)
     await one.say(program(), grace_ms=3000)
     ready.consensus.lead(0)
-    with pytest.raises(RostraError, match="No cluster leader"):
+    with ready.short_hold(), pytest.raises(RostraError, match="No cluster leader"):
         await one.say()

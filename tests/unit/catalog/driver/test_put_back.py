@@ -13,6 +13,7 @@ from rostra.common.model.topics import NODES
 from rostra.errors import NoLeader
 from rostra.views.hub import Hub
 from rostra.views.upstreams import FixedUpstreams, Upstream
+from tests.support.virtual_time import pending_for
 
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
@@ -92,8 +93,11 @@ def test_a_server_without_a_state_counts_no_entries() -> None:
 
 async def test_a_follower_says_that_it_catches_up_or_that_its_disk_is_full(near: World, hub: Hub) -> None:
     near.consensus.ahead = 4
-    with pytest.raises(NoLeader, match=r"^rpc error getting client: the server is still catching up .* applied 3 of 7 entries$"):
-        await near.role.reads.wait_until_fresh(Consistency.DEFAULT)
+    with (
+        near.short_hold(0.2),
+        pytest.raises(NoLeader, match=r"^rpc error getting client: the server is still catching up .* applied 3 of 7 entries$"),
+    ):
+        await pending_for(0.15, near.role.reads.wait_until_fresh(Consistency.DEFAULT))
     near.consensus.stats["disk_full"] = "true"
     hub.barrier(Consistency.DEFAULT)
     await near.until(lambda: str(hub.no_leader_error()) == "rpc error getting client: the disk of the server is full")

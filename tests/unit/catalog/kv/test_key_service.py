@@ -120,7 +120,7 @@ async def test_without_a_leader_only_stale_reads_answer(near: World) -> None:
     stale = await near.keys.get([b"k"], Consistency.STALE)
     assert stale.results[0].record.value == b"v"
     assert not stale.meta.known_leader
-    with pytest.raises(NoLeader):
+    with near.short_hold(), pytest.raises(NoLeader):
         await near.keys.get([b"k"])
 
 

@@ -73,6 +73,7 @@ async def test_a_server_whose_leader_does_not_respond_reports_no_progress(world:
     call = watch(world, progress_interval_ms=60_000)
     await call.read()
     world.consensus.deaf = True
-    await skip(90)
+    with world.short_hold():
+        await skip(90)
     with pytest.raises(aio.AioRpcError, match="UNAVAILABLE"):
         await call.read()

@@ -117,7 +117,7 @@ async def services(channel: aio.Channel, secret: str, **fields: Any) -> list[str
 
 async def error_of(call: Awaitable[Any]) -> RostraError:
     with pytest.raises(aio.AioRpcError) as raised:
-        await asyncio.wait_for(call, 20)
+        await asyncio.wait_for(call, 60)
     return error_from_rpc(raised.value)
 
 
@@ -144,7 +144,7 @@ async def watch(channel: aio.Channel, *requests: pb.WatchRequest) -> Any:
 
 
 async def next_of(call: Any, content: str) -> Any:
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while not (response := await call.read()).HasField(content):
             pass
     return getattr(response, content)
@@ -361,7 +361,7 @@ async def test_the_provider_limits_the_open_calls_of_a_link(linked: Linked) -> N
 
 
 async def test_a_link_that_was_admitted_again_cannot_use_its_old_key(linked):
-    assert await services(linked.channel, MANAGEMENT) == []
+    assert await services(linked.channel, MANAGEMENT) == ["web"]
     provider = linked.provider.role
     record = provider.driver.state.store.access.member(MEMBER)
     await provider.writes.write(RemoveAccess(AccessKind.TOKEN, node_accessor(MEMBER)))

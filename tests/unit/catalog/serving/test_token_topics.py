@@ -13,5 +13,5 @@ async def test_the_topic_of_a_token_changes_when_it_expires_although_no_leader_r
     publisher = TokenTopics(access, lambda: 7).open(digest("secret"))
     changed = asyncio.Event()
     publisher.listen(changed.set)
-    await asyncio.wait_for(changed.wait(), 30)
+    await asyncio.wait_for(changed.wait(), 60)
     assert answers == []

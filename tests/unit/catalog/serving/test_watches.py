@@ -97,8 +97,9 @@ async def test_watches_outlast_an_election_and_end_without_a_leader(world: World
     world.consensus.lead(2)
     await offer(world, "n2")
     assert await nodes(service) == await nodes(stale) == ["n1", "n2"]
-    world.consensus.lead(0)
-    assert await status(keys) is await status(service) is grpc.StatusCode.UNAVAILABLE
+    with world.short_hold():
+        world.consensus.lead(0)
+        assert await status(keys) is await status(service) is grpc.StatusCode.UNAVAILABLE
     world.consensus.do(Deregistration("n1"))
     assert await nodes(stale) == ["n2"]
     stale.cancel()

@@ -15,7 +15,7 @@ from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.sessions import Session
 from rostra.errors import NoLeader, NotFound
 from rostra.gateway.api.kv.session_requests import new_session
-from tests.support.virtual_time import skip
+from tests.support.virtual_time import skip, stopped_clock
 
 from ..conftest import World
 from ..helpers import alive, registration
@@ -51,9 +51,10 @@ def held(world: World) -> set[str]:
 
 
 @pytest.fixture
-async def leader(near: World) -> World:
+async def leader(near: World):
     near.consensus.lead(1, here=True)
-    return near
+    with stopped_clock():
+        yield near
 
 
 async def test_the_lock_of_a_dead_machine_passes_on_after_the_lease_of_its_holder(leader: World) -> None:

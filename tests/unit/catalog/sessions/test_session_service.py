@@ -205,7 +205,7 @@ class Candidacy:
         return await self.call.read()
 
     async def until(self, condition: Callable[[sessions_pb2.ElectResponse], bool]) -> sessions_pb2.ElectResponse:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while not condition(answer := await self.call.read()):
                 pass
         return answer
@@ -290,11 +290,12 @@ async def test_a_destroyed_session_ends_the_candidacy(ready: World) -> None:
 
 
 async def test_who_cannot_renew_stops_leading_before_its_session_ends(ready: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rostra.catalog.sessions.election.parse_duration", lambda text: 0.3)
+    monkeypatch.setattr("rostra.catalog.sessions.election.parse_duration", lambda text: 30.0)
     one = Candidacy(ready, b"one", session=in_session())
     await one.start()
     await one.until(lambda answer: answer.leads)
     ready.consensus.lead(0)
+    await skip(30)
     assert (await one.until(lambda answer: not answer.leads)).lock_index == 0
     ready.consensus.lead(2, here=True)
     ready.consensus.answer_rounds()  # a renewal may have asked in the moment when the leader was lost

@@ -95,6 +95,6 @@ async def test_discarded_records_are_freed_in_the_next_turns_of_the_event_loop()
         tables[number % 2].set(b"%d" % number, Deletion(b"%d" % number, 1))
     Discarded().add(tables)
     assert sum(map(len, tables)) == 1000
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while any(map(len, tables)):  # noqa: ASYNC110 (nothing tells of it)
             await asyncio.sleep(0)

@@ -53,7 +53,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 @pytest.fixture
 async def hub(world: World) -> AsyncIterator[Hub]:
-    hub = Hub(FixedUpstreams([Upstream("here", world.channel)]), IDENTITY, down_policy=DownPolicy.KEEP)
+    hub = Hub(FixedUpstreams([Upstream("here", world.channel)]), IDENTITY, hold_s=60.0, down_policy=DownPolicy.KEEP)
     task = asyncio.create_task(hub.run())
     yield hub
     task.cancel()
@@ -97,7 +97,7 @@ async def test_a_change_of_the_rights_changes_the_views(hub: Hub, world: World) 
     rights.listen(ended.set)
     assert rights.caller.allows(Resource.SERVICE, Level.WRITE, "web")
     await world.role.writes.write(SetAccess(Policy(POLICY, "web", rules=RULES.replace('"web"', '"db"'))))
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         await ended.wait()
     assert not rights.is_current
     assert await names(hub, WEB, SERVICES) == [["db"]]

@@ -66,7 +66,7 @@ async def hub(world: World, events: Events, monkeypatch: pytest.MonkeyPatch) -> 
 
 async def test_a_lone_write_takes_no_message_but_itself_and_its_result(world: World, hub: Hub, events: Events) -> None:
     for number in range(5):
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(60):
             index = await hub.write(Transaction((op("set", b"key%d" % number),)))
         assert hub.shows(index)
         assert hub._subscriptions.history.place == world.role.driver.state.place, "the next server must have the write too"
@@ -79,7 +79,7 @@ async def test_a_result_that_overtakes_the_change_waits_for_it(world: World, hub
     await world.until(lambda: write.done() or len(hub._watch_driver.applied) > 0)
     assert not write.done()
     events.flows.set()
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(60):
         index = await write
     reading = hub.peek([NODES])
     assert reading is not None

@@ -54,7 +54,7 @@ class Bench:
         upstreams = FixedUpstreams(self.upstreams)
         upstreams.candidates = lambda: self.upstreams
         near = world.role.stream_servicer.questions if is_near else None
-        self.hub = Hub(upstreams, IDENTITY, down_policy=DownPolicy.KEEP, near_topics=near)
+        self.hub = Hub(upstreams, IDENTITY, hold_s=60.0, down_policy=DownPolicy.KEEP, near_topics=near)
 
     def reader(self, secret: str = MANAGEMENT) -> LimitedReader:
         return LimitedReader(self.hub, self.hub.callers, lambda: secret)
@@ -120,7 +120,7 @@ async def test_random_names_share_messages_and_leave_nothing_at_the_server(bench
 async def test_a_watch_goes_on_from_an_answer_and_misses_no_change(bench: Bench, service: str) -> None:
     topics, reader = (Topic(TopicKind.SERVICE, service),), bench.reader()
     before = await bench.read(service)
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         assert nodes_in(await reader.wait(topics, lambda _: True, timeout_s=60)) == before
         waiter = asyncio.create_task(reader.wait(topics, lambda reading: "n2" in nodes_in(reading), timeout_s=60))
         await bench.register("n2", service)

@@ -129,7 +129,7 @@ async def test_a_barrier_comes_after_the_deltas_up_to_its_index(world: World) ->
 async def test_a_barrier_without_a_leader_is_answered_so(near: World) -> None:
     near.consensus.lead(0)
     async with near.streams.watch() as watch:
-        await watch.send(BarrierRequest(1, Consistency.CONSISTENT, 5.0))
+        await watch.send(BarrierRequest(1, Consistency.CONSISTENT, 0.05))
         answer = await next_event(watch)
         assert isinstance(answer, BarrierAnswer)
         assert isinstance(answer.error, NoLeader)

@@ -43,7 +43,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 async def hub(world: World, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Hub]:
     if request.param != "messages":
         monkeypatch.setattr(WatchStream, "watches_tokens", property(lambda _: False, lambda _, value: None), raising=False)
-    hub = Hub(FixedUpstreams([Upstream("here", world.channel)]), IDENTITY, down_policy=DownPolicy.KEEP, hold_s=20.0)
+    hub = Hub(FixedUpstreams([Upstream("here", world.channel)]), IDENTITY, down_policy=DownPolicy.KEEP, hold_s=60.0)
     task = asyncio.create_task(hub.run())
     await hub.barrier(Consistency.DEFAULT)
     yield hub
@@ -159,7 +159,7 @@ async def test_a_token_expires_by_the_clock_of_the_server_too(world: World) -> N
     short = Token(POLICY.replace("c", "3"), POLICY.replace("c", "4"), roles=member.roles, expiration_time_ns=end_ns)
     await world.role.writes.write(SetAccess(short, create=True))
     world.role.access.clock_ns = lambda: end_ns - 1_000_000
-    async with world.streams.watch() as watch, asyncio.timeout(20):
+    async with world.streams.watch() as watch, asyncio.timeout(60):
         await watch.send_tokens(WatchTokens({1: short.secret_id}))
         while not isinstance(event := await watch.receive(), TokenStates) or event.states[0].grants:
             if isinstance(event, TokenStates):

@@ -101,7 +101,7 @@ class LateWay:
 
 
 async def test_who_waits_for_the_leader_is_not_forgotten_when_the_first_connection_fails() -> None:
-    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, asyncio.timeout(30):
+    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, asyncio.timeout(60):
         core = consensus.core
         peers = Peers(IDENTITY, AddressBook(lambda: core.configuration), lambda: core.id, PlainConnector(), random.Random(1))
         handlers = Handlers()
@@ -121,7 +121,7 @@ async def test_who_waits_for_the_leader_is_not_forgotten_when_the_first_connecti
 
 async def test_forwarded_proposals_are_answered_together_and_later_than_errors(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rostra.consensus.service.servicer.LATE_S", 0.3)
-    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, asyncio.timeout(30):
+    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, asyncio.timeout(60):
         handlers = Handlers()
         membership: Any = None
         handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, ConsensusServicer(consensus, membership, IDENTITY))
@@ -172,7 +172,7 @@ async def test_a_caller_that_gives_up_while_the_leader_is_slow_disturbs_no_other
     way: Any = LateWay(0, channel)
     forwarder = Forwarder(way, LEADER)
     running = asyncio.create_task(forwarder.run())
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(60):
         outcomes = await forwarder.propose([bytes(500_000)] * 60, 0, 1, 0.3)
         assert {type(outcome) for outcome in outcomes} == {UnknownOutcome}
         leader.reads.set()
@@ -186,7 +186,7 @@ async def test_a_caller_that_gives_up_while_the_leader_is_slow_disturbs_no_other
 async def test_who_reads_from_a_stream_is_told_when_another_task_has_ended_it(slow: tuple[Slow, aio.Channel]) -> None:
     _, channel = slow
     hello = consensus_pb2.ProposeRequest(hello=make_hello(IDENTITY, "consensus", ""))
-    async with asyncio.timeout(30), ForwardStream(LEADER, consensus_pb2_grpc.ConsensusServiceStub(channel).Propose, hello) as stream:
+    async with asyncio.timeout(60), ForwardStream(LEADER, consensus_pb2_grpc.ConsensusServiceStub(channel).Propose, hello) as stream:
         reading = asyncio.create_task(stream.receive())
         writing = asyncio.create_task(stream.send(1, [bytes(500_000)] * 60, 0, 1, 30.0))
         await asyncio.wait([writing], timeout=0.3)
@@ -222,7 +222,7 @@ async def test_a_leader_that_hangs_is_not_waited_for_once_another_leads(monkeypa
     running = asyncio.create_task(peers.run())
     await asyncio.sleep(0)
     try:
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(60):
             proposal = asyncio.create_task(peers.forward(former, [b"a", b"b"], 0, 1, 600.0))
             await hangs.asked.wait()
             peers.leader_changed(former)

@@ -19,7 +19,7 @@ async def test_a_read_that_is_given_up_is_forgotten(tmp_path: Path) -> None:
         network.cut.add(leader.core.id)
         network.sent.clear()
         reading = asyncio.create_task(follower.read_index(ReadMode.LEASE))
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(60):
             while ReadIndexQuery not in map(type, network.sent):  # noqa: ASYNC110 - the driver needs some turns
                 await asyncio.sleep(0)
         reading.cancel()

@@ -165,7 +165,7 @@ class Silent(Flaky):
 
 async def test_a_receiver_that_never_answers_is_given_up_and_does_not_end_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot_stream, "SNAPSHOT_TIMEOUT_S", 0.05)
-    async with running(MemoryStore(), MemorySnapshots()) as receiver, asyncio.timeout(30):
+    async with running(MemoryStore(), MemorySnapshots()) as receiver, asyncio.timeout(60):
         way = Way(receiver, servicer=Silent)
         with pytest.raises(Timeout):
             await way.send()

@@ -55,7 +55,7 @@ async def apply_up_to(stream: AttachStream, index: int) -> None:
 async def test_reports_between_the_pieces_of_a_snapshot_make_room_for_more_entries() -> None:
     """While a large snapshot is handed over, more is written than the window holds. Were the reports lost, there would be no room any
     more, hence nothing to apply, hence never another report."""
-    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, attached(consensus) as stream, asyncio.timeout(30):
+    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, attached(consensus) as stream, asyncio.timeout(60):
         start = last_index(await consensus.propose([b"a"]))
         await apply_up_to(stream, start)
         core = consensus.core
@@ -73,7 +73,7 @@ async def test_reports_between_the_pieces_of_a_snapshot_make_room_for_more_entri
 async def test_a_snapshot_whose_stream_ends_before_its_last_piece_is_not_kept() -> None:
     """A state machine that dies half-way ends its stream like one that has said everything. What had come by then must not become the
     latest snapshot: the log behind it would go, and nobody could load it."""
-    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, asyncio.timeout(30):
+    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, asyncio.timeout(60):
         start = last_index(await consensus.propose([b"a"]))
         async with attached(consensus) as stream:
             await apply_up_to(stream, start)

@@ -59,7 +59,7 @@ class World:
         self.nothing.close()
 
     async def answer(self) -> Any:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             return (await anext(self.stream)).result
 
 

@@ -328,7 +328,8 @@ async def test_a_client_that_stops_reading_does_not_hold_the_others(world):
     await until(lambda: streams() == 0)
 
 
-async def test_a_client_that_never_reads_is_given_up():
+async def test_a_client_that_never_reads_is_given_up(monkeypatch):
+    monkeypatch.setattr("rostra.gateway.server.door.SWEEP_S", 3600.0)  # only the test sweeps
     world = World()
     await world.start(GatewaySettings(limits=Limits(write_timeout_s=0.0, write_buffer_bytes=1024)))
     connection = await world.connect()

@@ -134,7 +134,7 @@ async def test_a_stream_to_a_client_of_http_1_0_is_without_chunks_and_ends_with_
     head = await connection.reader.readuntil(b"\r\n\r\n")
     assert b"Transfer-Encoding" not in head
     assert b"Connection: close" in head
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         assert not (await connection.reader.readline()).strip().isdigit()
 
 

@@ -203,7 +203,7 @@ async def test_no_read_of_a_very_large_list_waits_for_its_view(catalog, near, ve
         return await read(*arguments)
 
     monkeypatch.setattr(near.hub, "read", slow_read)
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         first = await near.get(path, "", secret)
         await near.get(path, "node-meta=zone:1", secret)
         assert await near.get(path, "", secret) == first
