@@ -26,7 +26,7 @@ from tests.support.small_tables import shrink_tables
 
 # How long an example takes says more about the machine than about the code. The same examples each time, so that a change is judged by
 # what it changes; others are drawn with --hypothesis-profile=anew.
-settings.register_profile("anew", deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
+settings.register_profile("anew", derandomize=False, deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
 settings.register_profile("as ever", settings.get_profile("anew"), derandomize=True, database=None)
 settings.load_profile("as ever")
 
@@ -61,6 +61,14 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(Costs(config.option.costs))
     if config.option.slow_clock:
         config.pluginmanager.register(slow_clock)
+
+
+def pytest_sessionstart() -> None:
+    """Hypothesis mixes the constants of all imported source files into its examples, so these would depend on the earlier tests of a
+    worker. Parsing the files also takes each worker seconds. It has no public setting for this."""
+    providers = sys.modules.get("hypothesis.internal.conjecture.providers")
+    if providers is not None and settings().derandomize:
+        providers.is_local_module_file = lambda path: False
 
 
 def require_programs(*programs: str) -> None:

@@ -79,6 +79,23 @@ def test_a_unit_test_cannot_leave_ci(tmp_path):
     assert (done.returncode, "only the marker ci" in done.stderr) == (4, True)
 
 
+@pytest.mark.ci
+def test_the_examples_of_a_property_test_do_not_depend_on_earlier_imports(tmp_path):
+    compares = """\
+from hypothesis import given, strategies
+def examples():
+    found = []
+    given(strategies.text())(lambda text: found.append(text))()
+    return found
+def test_it():
+    before = examples()
+    import rostra.dns.core.core
+    assert examples() == before
+"""
+    done = Project(tmp_path, {"unit/test_a.py": compares}).run(PYTEST)
+    assert done.returncode == 0, done.stdout
+
+
 def test_the_costs_include_child_processes(tmp_path):
     spin = "import time\nwhile time.process_time() < 1.1: pass"
     spends = f"import subprocess, sys\ndef test_it():\n    subprocess.run([sys.executable, '-c', {spin!r}])\n"

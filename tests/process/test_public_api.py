@@ -30,7 +30,7 @@ from tests.support.waiting import eventually
 from .harness.deployment import HOST, TRUSTING, Deployment, dev_agent, six_processes
 from .harness.replicas import Replica
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 LIMIT_S = 60.0
 ROOT = "secret of the management token"

@@ -19,7 +19,7 @@ from .conftest import Start
 from .harness.deployment import Deployment
 from .harness.http import index_of
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 PROXY = {
     "DestinationServiceName": "db", "LocalServicePort": 81, "Config": {"snake_case": [1, None, {"b": ""}]}, "Expose": {"Checks": True},

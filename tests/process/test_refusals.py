@@ -17,7 +17,7 @@ from .conftest import Start
 from .harness.deployment import HOST, Deployment
 from .harness.program import Program, prepared_rostra
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 DOORS = [
     ("http", socket.SOCK_STREAM, "HTTP"),

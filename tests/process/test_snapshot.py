@@ -25,7 +25,7 @@ from .harness.machines import Site, servers_in
 from .harness.program import prepared_rostra
 from .harness.running import Running
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 COUNT = 150
 """Instances: several pieces of a restore."""

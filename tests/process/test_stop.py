@@ -14,7 +14,7 @@ from tests.support.waiting import eventually
 from .conftest import Start
 from .harness.deployment import HOST, ROLES, TRUSTING, Deployment, six_processes
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 
 def assert_nothing_is_left(deployment: Deployment, before: set[Listener]) -> None:

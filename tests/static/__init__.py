@@ -1,1 +1,1 @@
-"""Rules about the source tree, the contracts, the manual and the tests."""
+"""Rules about the source tree, the contracts, the deployment files, the manual and the tests."""

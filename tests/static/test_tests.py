@@ -16,6 +16,9 @@ MAY_SLEEP = {
     "unit/consensus/etcd/link.py",  # only used in virtual time
     "unit/consensus/etcd/servers.py",  # likewise
     "unit/catalog/streams/dns_client.py",  # likewise
+    "unit/agent/paths/expectations.py",  # likewise
+    "unit/catalog/acl/members.py",  # likewise
+    "unit/consensus/service/servers.py",  # likewise
     "unit/views/fake_catalog.py",  # the heartbeat of a server
     "unit/common/rpc/test_targets.py",  # the delay of a network, for gRPC's own timers
 }

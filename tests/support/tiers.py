@@ -7,6 +7,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from hypothesis import is_hypothesis_test
 
 TESTS = Path(__file__).parents[1]
 DEFAULT_TIERS = {
@@ -25,9 +26,10 @@ def default_tier(path):
 
 
 def tier_of(item):
-    """Returns the tier that a marker names, or else that of the directory. Hypothesis marks each property test."""
-    markers = {marker.name for marker in item.iter_markers()}
-    return "ci" if markers & {"ci", "hypothesis"} else default_tier(item.path)
+    """Returns ``ci`` for a marked test or a property test, and otherwise the tier of the directory."""
+    if item.get_closest_marker("ci") or is_hypothesis_test(getattr(item, "obj", None)):
+        return "ci"
+    return default_tier(item.path)
 
 
 def pytest_configure(config):
@@ -39,6 +41,16 @@ def pytest_ignore_collect(collection_path, config):
     """Skips the imports of other tiers' directories: they take time, and need libraries that the README's command does not install."""
     if config.option.markexpr == "quick" and collection_path.parent == TESTS and default_tier(collection_path) != "quick":
         return True
+    return None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pycollect_makeitem(collector, name, obj):
+    """Skips marked functions early. Creating their items only to deselect them would take each worker seconds."""
+    if collector.config.option.markexpr == "quick" and name.startswith("test_"):
+        markers = [*collector.own_markers, *getattr(obj, "pytestmark", ())]
+        if any(marker.name == "ci" for marker in markers):
+            return []
     return None
 
 

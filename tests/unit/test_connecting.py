@@ -137,6 +137,7 @@ async def client(_: Site, url: str) -> None:
         assert not await opened.catalog.services()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("part", [login, kubernetes, check, command, client])
 async def test_every_part_gets_past_a_silent_and_a_closed_address(site: Site, part: Any) -> None:
     site.addresses = [SILENT, CLOSED, OPEN]
@@ -189,6 +190,7 @@ async def test_of_two_connections_that_succeed_together_one_is_closed(site: Site
     winner.close()
 
 
+@pytest.mark.ci
 async def test_the_filter_of_external_checks_judges_each_address_of_each_connection(site: Site) -> None:
     port, dialer = port_of(await site.listen("http")), Dialer(permits=lambda address: address != OPEN)
     site.addresses = [SILENT, OPEN]
@@ -199,6 +201,7 @@ async def test_the_filter_of_external_checks_judges_each_address_of_each_connect
         await dialer.connect(NAME, port)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize("part", [login, kubernetes])
 async def test_proxy_and_server_each_get_only_their_own_secret(site: Site, monkeypatch: pytest.MonkeyPatch, part: Any, scheme: str) -> None:

@@ -8,7 +8,6 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from rostra.common.backup.places import Bucket
-from rostra.common.tracing.sdk import FreshExporter
 from rostra.connecting import keepalive
 
 pytestmark = pytest.mark.ci
@@ -48,6 +47,8 @@ def callers(monkeypatch):
 def test_a_request_after_a_pause_has_a_new_connection(library, callers, monkeypatch):
     now = 0
     monkeypatch.setattr(keepalive, "monotonic", lambda: now)
+    from rostra.common.tracing.sdk import FreshExporter  # the quick tier imports this file without OpenTelemetry
+
     bucket, exporter = Bucket("backups", ""), FreshExporter("otlp")
     for pause_s in (0, 20, 20, 40, 1):
         now += pause_s

@@ -3,6 +3,8 @@
 import re
 from pathlib import Path
 
+import pytest
+
 from rostra.catalog.store.deletions import Deletions
 from rostra.gateway.reads.resultsets import ResultSets
 from tests.support.small_tables import SIZE, TABLES, shrink_tables
@@ -12,6 +14,7 @@ FORGETS = re.compile(r"(?:if|while) len\(self[\w.]*\) >=? (MAX_\w+|self\._limit)
 """The usual form of a table that forgets: a comparison of its length, and a removal in the next line."""
 
 
+@pytest.mark.ci
 def test_each_table_that_forgets_is_listed():
     found = set()
     for folder in (ROOT / "services/rostra/catalog", ROOT / "services/rostra/views", ROOT / "gateway/rostra/gateway"):

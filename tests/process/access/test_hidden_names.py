@@ -18,7 +18,7 @@ from ..harness.deployment import Deployment, durable_agent, six_processes
 from ..harness.http import PLAIN
 from .guarded import FIND, REFUSED, ROOT, ask, status
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.ci, pytest.mark.process, pytest.mark.timeout(240)]
 
 SETTINGS: Final = f"""-hcl=acl {{
   enabled = true default_policy = "deny" enable_key_list_policy = true

@@ -7,9 +7,13 @@ import re
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import site_in
 from tests.support.waiting import eventually
+
+pytestmark = pytest.mark.ci
 
 
 def test_a_stolen_server_is_shut_out_and_the_new_files_admit_its_replacement(tmp_path: Path) -> None:

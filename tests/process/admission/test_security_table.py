@@ -28,7 +28,7 @@ from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine, Site, site_in
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.ci, pytest.mark.process, pytest.mark.timeout(240)]
 
 PAGE = Path(__file__).parents[3] / "docs/reference/security.md"
 ROWS = {}

@@ -12,7 +12,7 @@ from rostra.client import Client, ClientError, LockLost, LockTaken
 from ..harness.program import prepared_rostra
 from .conftest import Server
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 
 async def test_one_holder_at_a_time_and_a_fence_that_grows(client: Client) -> None:

@@ -16,7 +16,7 @@ from tests.support.pressure import stretched
 
 from .conftest import Server
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import pytest
 
 from ..deploy.previous import NoHistory, commit_of, program_of, since
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 WRITER = """
 import os, pathlib, sys

@@ -22,6 +22,8 @@ from tests.support.waiting import eventually
 
 from .clusters import RULES, WEB_ADDRESS, Pair
 
+pytestmark = pytest.mark.ci
+
 NAME = "far"
 """Differs from the provider's datacenter, so that responses must be rewritten."""
 WEB = f"/v1/health/service/web?dc={NAME}"

@@ -21,7 +21,7 @@ from tests.support.waiting import eventually
 from ..harness.deployment import Deployment
 from .targets import Web, statuses
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 HOST = "127.0.0.1"
 Start = Callable[..., Deployment]

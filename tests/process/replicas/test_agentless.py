@@ -13,6 +13,8 @@ from tests.process.harness.deployment import six_processes
 from tests.process.harness.replicas import Replica
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.ci
+
 REGISTER = "/v1/agent/service/register"
 
 

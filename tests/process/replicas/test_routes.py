@@ -16,6 +16,8 @@ from tests.process.harness.replicas import Replica
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):

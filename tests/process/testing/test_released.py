@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from ..deploy.previous import ROOT, NoHistory, commit_of, program_of, since
+from ..deploy.previous import LAST, ROOT, NoHistory, commit_of, program_of, since
 
 pytest_plugins = ["pytester"]
-pytestmark = [pytest.mark.ci, pytest.mark.process]
+pytestmark = pytest.mark.process
 
 INTERFACE = Path(__file__).with_name("interface.py")
 GUIDES = r"docs/guides/(use/)?(python|testing)\.md"
@@ -69,7 +69,7 @@ def test_the_servers_of_the_guide_and_the_examples(rostra_agent, start):
 """
 
 
-@pytest.fixture(scope="module", params=since("0.2.0"))
+@pytest.fixture(scope="module", params=[*since("0.2.0")[:-1], pytest.param(LAST, marks=pytest.mark.ci)])
 def version(request: pytest.FixtureRequest) -> str:
     try:
         return commit_of(request.param)

@@ -209,6 +209,7 @@ def render(text: str) -> str:
     return "\n\n".join(blocks) + "\n"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_the_story_goes_as_written(path: Path) -> None:
     text = path.read_text()

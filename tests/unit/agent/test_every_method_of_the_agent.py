@@ -29,6 +29,8 @@ from tests.unit.agent.small_gossip_servicer import SmallGossip
 from tests.unit.dns.support import Catalog, make_instance
 from tests.unit.local.guarded_node import Node, guarded_node
 
+pytestmark = pytest.mark.ci
+
 SERVICES = {
     "AgentService": (agent_pb2, agent_pb2_grpc.AgentServiceStub),
     "EventService": (event_pb2, event_pb2_grpc.EventServiceStub),

@@ -136,7 +136,7 @@ BUSY_S = 60.0
 """How long the first answer may take while other tests use the processor."""
 
 
-@pytest.fixture(params=["within the process", "over a socket"])
+@pytest.fixture(params=["within the process", pytest.param("over a socket", marks=pytest.mark.ci)])
 async def world(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
     """Both channels: the same tests hold over either."""
     monkeypatch.setattr(streams, "HELLO_TIMEOUT_S", BUSY_S)

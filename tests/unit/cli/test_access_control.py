@@ -291,6 +291,7 @@ def test_names_that_are_in_the_body_of_a_request_are_explained(rostra: Rostra, a
     )
 
 
+@pytest.mark.ci
 def test_every_client_command_takes_a_token() -> None:
     assert [
         each.command for each in commands() if each.command in CLIENTS and {"token", "token-file"} - {flag.name for flag in each.flags}

@@ -31,7 +31,7 @@ PATIENCE_S = 30
 PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434
 """Numbers of system calls. A Python that was built for old kernels, such as conda's, has no functions for them."""
 
-pytestmark = pytest.mark.skipif(shutil.which("setsid") is None, reason="setsid is not on PATH")
+pytestmark = [pytest.mark.ci, pytest.mark.skipif(shutil.which("setsid") is None, reason="setsid is not on PATH")]
 
 
 class Command:

@@ -33,6 +33,7 @@ def test_join_tries_every_address_and_succeeds_if_one_does(rostra: Rostra, agent
     assert "At least one address" in rostra("join").err
 
 
+@pytest.mark.ci
 def test_a_join_of_many_shows_on_a_terminal_how_far_it_is(agent: FakeAgent) -> None:
     addresses = [f"10.0.0.{number}" for number in range(1, 9)]
     agent.answers.update({f"PUT /v1/agent/join/{address}": b"" for address in addresses})

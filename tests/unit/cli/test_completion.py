@@ -42,6 +42,7 @@ def completed(folder: Path, *words: str) -> list[str]:
     return [word for word in offered if word]
 
 
+@pytest.mark.ci
 def test_every_command_is_offered_word_by_word(script: Path) -> None:
     assert set(completed(script, "rostra", "")) == {command.split()[0] for command in (*COMMANDS, *SERVERS)}
     assert completed(script, "rostra", "mem") == ["members"]
@@ -50,6 +51,7 @@ def test_every_command_is_offered_word_by_word(script: Path) -> None:
     assert completed(script, "rostra", "help", "tls", "c") == ["ca", "cert"]
 
 
+@pytest.mark.ci
 def test_a_dash_offers_the_flags_of_that_command_alone(script: Path) -> None:
     offered = completed(script, "rostra", "members", "-")
     assert {"-detailed", "-http-addr", "-h"} <= set(offered)
@@ -58,11 +60,13 @@ def test_a_dash_offers_the_flags_of_that_command_alone(script: Path) -> None:
     assert "-observer" in completed(script, "rostra", "catalog", "-")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("words", [("-format", ""), ("-format", "="), ("-detailed", "-format", "=", ""), ("--format", "")])
 def test_a_flags_values_are_offered_in_every_spelling(script: Path, words: tuple[str, ...]) -> None:
     assert completed(script, "rostra", "members", *words) == ["pretty", "json"]
 
 
+@pytest.mark.ci
 def test_files_are_offered_where_files_are_meant(script: Path) -> None:
     assert completed(script, "rostra", "validate", "scr") == ["script"]
     assert completed(script, "rostra", "agent", "-config-file", "scr") == ["script"]

@@ -59,6 +59,7 @@ def test_first_what_clients_get_and_then_what_is_left_out(rostra: Rostra, agent:
     assert agent.requests[0].query == {"service": ["web"], "limit": ["1000"]}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("dns", "checks", "text"),
     [
@@ -170,6 +171,7 @@ def test_what_cannot_be_explained_is_an_error(rostra: Rostra, agent: FakeAgent) 
         assert rostra("explain", *arguments).code == exits.FAILED
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("arguments", [(), ("-format=json",)])
 @pytest.mark.parametrize("term", ["xterm", "dumb"])
 def test_text_of_users_cannot_command_the_terminal(agent: FakeAgent, term: str, arguments: tuple[str, ...]) -> None:

@@ -84,6 +84,7 @@ def test_only_servers_get_flags() -> None:
     assert not any(starts_server(line.split()) for line in ("", "members", "catalog nodes", "agent -h", "up -kill server-1"))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("line", ["agent", "agent -dev", "agent -dev --", *(f"{role} -data-dir=d" for role in (*ALL_ROLES, "up"))])
 @pytest.mark.parametrize("mark", ["", "\ufeff"])
 def test_every_server_reads_the_variable_and_the_directory(line: str, mark: str) -> None:

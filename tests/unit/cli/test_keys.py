@@ -108,6 +108,7 @@ def deleted(agent: FakeAgent) -> list[str]:
     return [request.path for request in agent.requests if request.method == "DELETE"]
 
 
+@pytest.mark.ci
 def test_on_a_terminal_the_whole_store_is_deleted_only_after_a_yes(agent: FakeAgent) -> None:
     agent.answers["DELETE /v1/kv/"] = True
     code, shown = on_terminal(agent, "\n", "kv", "delete", "-recurse")
@@ -117,6 +118,7 @@ def test_on_a_terminal_the_whole_store_is_deleted_only_after_a_yes(agent: FakeAg
     assert (code, deleted(agent)) == (exits.OK, ["/v1/kv/"])
 
 
+@pytest.mark.ci
 def test_on_a_terminal_a_prefix_that_is_more_than_the_folder_is_asked_about(agent: FakeAgent) -> None:
     agent.answers.update({"GET /v1/kv/web": ["web", "web/", "website", "webs/"], "DELETE /v1/kv/web": True, "DELETE /v1/kv/web/": True})
     code, shown = on_terminal(agent, "n\n", "kv", "delete", "-recurse", "web")
@@ -128,11 +130,13 @@ def test_on_a_terminal_a_prefix_that_is_more_than_the_folder_is_asked_about(agen
     assert deleted(agent) == ["/v1/kv/web/", "/v1/kv/web"]
 
 
+@pytest.mark.ci
 def test_names_cannot_control_a_terminal(agent: FakeAgent) -> None:
     agent.answers["GET /v1/kv/"] = ["a\x1b[2J"]
     assert on_terminal(agent, "", "kv", "get", "-keys")[1] == "a\\x1b[2J\n"
 
 
+@pytest.mark.ci
 def test_an_export_to_a_file_shows_on_the_terminal_how_far_it_is(agent: FakeAgent) -> None:
     agent.answers["GET /v1/kv/"] = [{"Key": "a", "Flags": 0, "Value": None}]
     terminal, theirs = pty.openpty()
@@ -239,6 +243,7 @@ def test_cas_with_index_0_creates_a_key_but_the_index_must_be_given(rostra: Rost
     assert [request.query for request in agent.requests] == [{"cas": ["0"]}]
 
 
+@pytest.mark.ci
 def test_a_value_cannot_control_a_terminal_and_a_pipe_gets_its_bytes(agent: FakeAgent) -> None:
     value = b"\x1b]0;x\x07\xc2\x9b\xff\r\n\t\xc3\xa9"
     record = {"Key": "k", "Value": b64encode(value).decode(), "Flags": 0, "CreateIndex": 1, "ModifyIndex": 1, "LockIndex": 0}
@@ -248,6 +253,7 @@ def test_a_value_cannot_control_a_terminal_and_a_pipe_gets_its_bytes(agent: Fake
     assert subprocess.run(command, capture_output=True, check=True, timeout=60).stdout == value + b"\n"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("words", ["catalog services", "catalog services -tags", "catalog datacenters", "maint"])
 def test_other_commands_cannot_control_a_terminal_either(agent: FakeAgent, words: str) -> None:
     text = "\x1b]0;x\x07"

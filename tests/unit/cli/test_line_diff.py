@@ -26,6 +26,7 @@ def patched(old: list[str], hunks: list[str]) -> list[str]:
     return new + old[passed:]
 
 
+@pytest.mark.ci
 def test_the_hunks_turn_the_old_text_into_the_new_one_with_no_more_edits_than_difflib() -> None:
     random = Random(1)
     for _ in range(3000):
@@ -44,6 +45,7 @@ def test_the_format_is_that_of_difflib() -> None:
         assert list(LineDiff().unified(old, new)) == list(difflib.unified_diff(old, new, lineterm=""))[2:]
 
 
+@pytest.mark.ci
 def test_few_changes_among_many_repeated_lines_are_found() -> None:
     old = [str(number % 200) for number in range(120_000)]
     new = old.copy()

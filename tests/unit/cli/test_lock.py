@@ -137,6 +137,7 @@ def test_a_lock_that_is_delayed_is_tried_again_when_the_agent_says(run: Rostra, 
 OWN_TERMINAL = "import fcntl, os, sys, termios; fcntl.ioctl(0, termios.TIOCSCTTY, 0); os.execvp(sys.argv[1], sys.argv[1:])"
 
 
+@pytest.mark.ci
 def test_a_program_on_a_terminal_can_ask_for_a_password(fragile: Agent) -> None:
     """Programs outside the foreground of a terminal are stopped when they read from it."""
     fragile.renewals = [200] * 1000

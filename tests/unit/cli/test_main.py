@@ -64,6 +64,7 @@ def test_help_is_the_same_overview_on_standard_output(rostra: Rostra, word: str)
     assert (outcome.code, outcome.out, outcome.err) == (exits.OK, rostra().err, "")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("command", [command for command in COMMANDS if command != "help"])
 @pytest.mark.parametrize("word", ["-h", "-help", "--help"])
 def test_every_command_that_runs_to_its_end_explains_itself(rostra: Rostra, agent: FakeAgent, command: str, word: str) -> None:
@@ -158,6 +159,7 @@ def run_apart(code: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([sys.executable, "-c", code, *arguments], text=True, capture_output=True, check=False, timeout=120)
 
 
+@pytest.mark.ci
 def test_a_client_command_imports_neither_a_server_library_nor_anything_slow(agent: FakeAgent) -> None:
     agent.answers["GET /v1/agent/members"] = [{"Name": "a", "Addr": "::1", "Port": 1, "Status": 1, "Tags": {"role": "node"}}]
     code = "import sys; from rostra.cli.main import main; code = main(); print(*sys.modules, file=sys.stderr); sys.exit(code)"
@@ -176,6 +178,7 @@ rostra.connecting rostra.connecting.blocking rostra.connecting.keepalive rostra.
 STANDARD = "__future__, binascii, collections.abc, contextlib, errno, gc, importlib, json, os, re, selectors, socket"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("command", "own"), [("members", "rostra.cli.commands.members"), ("kv get a", "rostra.cli.commands.kv_get rostra.cli.key_store")]
 )
@@ -207,6 +210,7 @@ def test_a_reader_that_goes_away_is_no_traceback() -> None:
     assert (done.returncode, done.stderr) == (exits.BROKEN_PIPE, "")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("shell", "code", "error"),
     [
@@ -226,6 +230,7 @@ def test_streams_that_are_closed_full_or_for_ascii_cause_no_traceback(shell: str
     assert (done.returncode, done.stderr) == (code, error)
 
 
+@pytest.mark.ci
 def test_what_a_terminal_cannot_show_is_written_as_an_escape(agent: FakeAgent) -> None:
     agent.answers["GET /v1/catalog/datacenters"] = ["münchen"]
     run = [sys.executable, "-m", "rostra.cli", "catalog", "datacenters", "-http-addr", agent.address]

@@ -54,6 +54,7 @@ def test_wan_asks_for_the_servers_of_all_datacenters(rostra: Rostra, three: Fake
     assert three.requests[0].query["wan"] == ["1"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("command", ["members", "info", "monitor", "reload", "leave", "keyring", "rtt", "join"])
 def test_what_is_this_agent_s_own_is_asked_of_no_datacenter(rostra: Rostra, three: FakeAgent, command: str) -> None:
     for flag in ("-datacenter=dc2", "-stale"):
@@ -113,6 +114,7 @@ def on_terminal(address: str, columns: int, **environ: str) -> str:
         os.close(controller)
 
 
+@pytest.mark.ci
 def test_on_a_terminal_the_state_has_a_colour_unless_colours_are_not_wanted(three: FakeAgent) -> None:
     text = on_terminal(three.address, 200)
     assert "\x1b[1mNode " in text
@@ -127,6 +129,7 @@ def test_a_name_from_the_network_cannot_command_the_terminal(agent: FakeAgent) -
     assert "evil\\x1b]0;x\\x07" in on_terminal(agent.address, 200)
 
 
+@pytest.mark.ci
 def test_long_lines_are_left_to_the_terminal_so_that_they_can_be_copied(three: FakeAgent) -> None:
     lines = re.sub(r"\x1b\[\d+m", "", on_terminal(three.address, 60)).splitlines()
     assert [line.split()[0] for line in lines] == ["Node", "server-long", "app", "web-1"]

@@ -53,6 +53,7 @@ def wait(agent, rostra, monkeypatch):
     return run
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("reason", FAULTS)
 def test_a_fault_that_the_leader_notices_late_is_named_and_waited_out(wait, reason):
     outcome, took_s = wait(lambda now: FAULTS[reason] if 16 <= now < 25 else WELL)
@@ -61,12 +62,14 @@ def test_a_fault_that_the_leader_notices_late_is_named_and_waited_out(wait, reas
     assert outcome.out == "All 3 servers vote, are healthy and have caught up. The next server may be restarted.\n"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("after", [cluster(stable_since_ns=5 * 10**9), {**WELL, "term": 3}], ids=["restart", "election"])
 def test_an_event_between_two_looks_begins_the_wait_again(wait, after):
     outcome, took_s = wait(lambda now: WELL if now < 5 else after)
     assert (outcome.code, took_s) == (0, 5 + STEADY_S)
 
 
+@pytest.mark.ci
 def test_the_asked_node_must_be_ready_itself(wait):
     outcome, took_s = wait(lambda _: WELL, ready_at=30)
     assert (outcome.code, took_s, "s3 is not ready: catalog" in outcome.err) == (0, 30 + STEADY_S, True)

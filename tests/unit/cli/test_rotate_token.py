@@ -60,6 +60,7 @@ def cluster(agent: FakeAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     return Cluster(agent, tmp_path / "admin.env")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_applied", [False, True])
 @pytest.mark.parametrize("fails", range(1, REQUESTS + 1))
 def test_the_file_always_works_and_a_second_run_finishes(cluster: Cluster, rostra: Rostra, fails: int, is_applied: bool) -> None:

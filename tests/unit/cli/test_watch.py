@@ -77,6 +77,7 @@ def follow(rostra: Rostra, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> I
 END: tuple[int, int, object] = (200, 99, {"end": []})
 
 
+@pytest.mark.ci
 def test_the_handler_runs_for_each_answer_that_is_another(follow) -> None:
     asked, seen, _ = follow([(200, 7, {"a": []}), (200, 7, {"a": []}), (200, 9, {"a": []}), (200, 12, {"b": ["x"]}), END])
     assert seen == ['7 {"a":[]}', '12 {"b":["x"]}', '99 {"end":[]}']
@@ -90,6 +91,7 @@ def test_an_answer_that_is_empty_for_the_want_of_a_token_is_an_error_with_advice
     assert "CONSUL_HTTP_TOKEN" in errors
 
 
+@pytest.mark.ci
 def test_the_handler_gets_the_part_that_the_anonymous_token_may_read(follow) -> None:
     _, seen, _ = follow([(200, 8, HIDDEN), END])
     assert seen[0] == '8 {"what the anonymous token may read":[]}'
@@ -99,6 +101,7 @@ def event(name: str) -> dict[str, str]:
     return {"ID": f"id of {name}"}
 
 
+@pytest.mark.ci
 def test_each_event_is_handled_once_in_order_even_if_the_agent_lists_it_again(follow) -> None:
     a, b, c = event("a"), event("b"), event("c")
     restarted: tuple[int, int, object] = (200, 1, [])
@@ -113,6 +116,7 @@ def test_a_watch_of_events_begins_with_an_empty_list_where_there_are_none(follow
     assert seen == ["1 []", '7 [{"ID":"id of end"}]']
 
 
+@pytest.mark.ci
 def test_a_key_is_null_while_it_is_missing_and_writes_of_others_run_nothing(follow) -> None:
     record = {"LockIndex": 0, "Key": "a", "Flags": 1, "Value": None, "CreateIndex": 5, "ModifyIndex": 7}
     missing: list[tuple[int, int, object]] = [(404, 8, ""), (404, 9, "")]
@@ -121,11 +125,13 @@ def test_a_key_is_null_while_it_is_missing_and_writes_of_others_run_nothing(foll
     assert seen == [f"7 {shown % ''}", "8 null", f"10 {shown % 'end'}"]
 
 
+@pytest.mark.ci
 def test_an_index_that_goes_back_starts_over(follow) -> None:
     asked, _, _ = follow([(200, 7, {"a": []}), (200, 3, {"a": []}), (200, 3, {"c": []}), END])
     assert asked == [None, "7", None, "3"]
 
 
+@pytest.mark.ci
 def test_what_fails_is_tried_again_from_the_start_and_is_told(follow) -> None:
     asked, seen, errors = follow([(200, 7, {"a": []}), (500, 0, "No cluster leader"), (200, 8, {"a": []}), END])
     assert asked == [None, "7", None, "8"]
@@ -140,6 +146,7 @@ def test_without_a_program_it_shows_the_view_and_ends(rostra: Rostra, agent: Fak
     assert agent.requests[-1].query == {"stale": [""]}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("words", "path", "query"),
     [

@@ -29,6 +29,7 @@ async def test_a_connection_is_used_again(agent: SmallAgent, client: Client) -> 
     assert agent.connections["made"] == 1
 
 
+@pytest.mark.ci
 async def test_many_calls_share_a_bounded_number_of_connections(agent: SmallAgent, client: Client) -> None:
     async def slowly(request: Request) -> bytes:
         await asyncio.sleep(0)

@@ -54,6 +54,7 @@ def keeper(agent: SmallAgent) -> Keeper:
     return Keeper(agent)
 
 
+@pytest.mark.ci
 async def test_a_lock_whose_session_cannot_be_renewed_is_lost_after_its_ttl(keeper: Keeper, client: Client) -> None:
     async def work() -> None:
         async with client.lock("a", ttl=0.3):

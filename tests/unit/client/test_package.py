@@ -6,6 +6,8 @@ import inspect
 import subprocess
 import sys
 
+import pytest
+
 from rostra.client import agent, catalog, client, health, keys, locks, sessions, sync
 
 SLOW = {"asyncio", "ssl", "socket", "http", "email", "logging", "json", "urllib", "random", "subprocess", "threading", "selectors"}
@@ -21,6 +23,7 @@ def modules_after(code: str) -> set[str]:
     return set(done.stdout.split())
 
 
+@pytest.mark.ci
 def test_the_import_is_quick_and_takes_nothing_but_the_standard_library() -> None:
     """Time itself would say more about the machine."""
     imported = modules_after("from rostra.client import *") - modules_after("pass")

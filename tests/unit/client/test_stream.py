@@ -120,6 +120,7 @@ async def test_a_refusal_is_raised_at_once(server: Server, code: Any, error: typ
             raise AssertionError
 
 
+@pytest.mark.ci
 async def test_a_name_that_is_taken_is_tried_again(server: Server) -> None:
     server.judge = lambda request: grpc.StatusCode.FAILED_PRECONDITION if len(server.heard) < 3 else None
     async with registered(WEB, server.address):

@@ -66,6 +66,7 @@ async def test_an_index_that_fell_within_a_connection_counts_as_none(agent: Smal
     assert [request.query.get("index") for request in agent.requests] == [None, "50", None]
 
 
+@pytest.mark.ci
 async def test_an_agent_that_does_not_block_is_asked_slowly(agent: SmallAgent, client: Client) -> None:
     async def at_once(request: Request) -> bytes:
         return answer([])

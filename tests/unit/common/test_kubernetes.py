@@ -21,6 +21,7 @@ EMPTY = b'HTTP/1.1 200 OK\r\n\r\n{"metadata": {"resourceVersion": "1"}, "items":
 SILENCE = b"silence"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("server", "no_proxy", "is_direct"),
     [
@@ -103,6 +104,7 @@ def thing(version: int) -> dict[str, Any]:
     return {"metadata": {"resourceVersion": str(version)}}
 
 
+@pytest.mark.ci
 async def test_a_watch_passes_on_changes_and_ends_with_the_version_of_a_bookmark(server: Server) -> None:
     server.answers = [stream(("ADDED", thing(2)), ("DELETED", thing(3)), ("BOOKMARK", thing(9)))]
     seen: list[object] = []

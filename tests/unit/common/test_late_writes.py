@@ -3,10 +3,14 @@
 import asyncio
 import threading
 
+import pytest
+
 from rostra.common.disk_threads import MAX_THREADS, on_disk
 from rostra.common.late_writes import LateWrites
 from rostra.common.model.catalog import HealthStatus
 from rostra.local.ttl_states import TtlStates
+
+pytestmark = pytest.mark.ci
 
 
 async def test_heartbeats_do_not_wait_for_a_stalled_disk_and_the_last_state_wins(tmp_path):

@@ -27,6 +27,7 @@ def groups(pattern, text):
     return list(compile_pattern(pattern, has_groups=True).groups_in(text))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("pattern", WEB_1)
 @pytest.mark.parametrize("name", ["web-1", "2"])
 def test_filters_selectors_events_and_templates_have_the_whole_syntax(pattern, name):
@@ -109,6 +110,7 @@ def test_the_longest_name_can_be_searched():
     assert groups("^.{500}", "x" * 1024) == ["x" * 500]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "pattern",
     ["(", ")", "[a", "a**", "*a", "(?=a)", r"\1", "a{3,1}", "a{2000}", "(a{100}){100}", "[b-a]", "\\", "(" * 60, "x" * 600,
@@ -157,6 +159,7 @@ def test_lone_surrogates_and_halves_of_characters_raise_nothing_else(pattern, te
         "".join(groups(pattern, text)).encode()
 
 
+@pytest.mark.ci
 def test_kept_filters_keep_only_so_many_patterns_alive():
     """A pattern takes memory, and filters are kept by the thousand."""
 

@@ -9,6 +9,7 @@ from rostra.common.text_files import decode
 TEXT = 'a = "größe-東京"\nb = 1\n'
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 def test_a_text_is_the_same_however_it_was_saved(encoding: str, line_end: str) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 import dns.asyncquery
 import dns.message
+import pytest
 from msgspec.structs import replace
 
 from rostra.common.model.coordinates import Coordinate
@@ -19,6 +20,8 @@ from rostra.dns.role import DnsRole
 from rostra.errors import Unavailable
 
 from .support import Asker, Catalog, lines, make_instance
+
+pytestmark = pytest.mark.ci
 
 HOST = "127.0.0.1"
 

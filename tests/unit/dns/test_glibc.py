@@ -17,6 +17,8 @@ from rostra.dns.driver import bind_both
 from .conftest import HOST, Running
 from .support import Catalog, make_instance
 
+pytestmark = pytest.mark.ci
+
 LOOKUP = Path(__file__).with_name("glibc_lookup.py")
 
 

@@ -30,6 +30,7 @@ def test_networks_are_24_bits_of_ipv4_and_56_of_ipv6(one: str, other: str, same:
     assert (network_of(one) == network_of(other)) is same
 
 
+@pytest.mark.ci
 def test_a_flood_of_networks_is_forgotten_not_kept() -> None:
     limit = RateLimit(1)
     for number in range(MAX_NETWORKS + 10):

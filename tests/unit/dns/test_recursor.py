@@ -56,6 +56,7 @@ async def test_our_own_names_are_never_forwarded(start: Start) -> None:
         assert upstream.asked == 0
 
 
+@pytest.mark.ci
 async def test_a_recursor_that_is_silent_is_passed_over_and_all_silent_is_servfail(start: Start) -> None:
     async with resolver(dead=True) as dead, resolver() as alive:
         running = await start(Catalog(), recursors=(dead.address, alive.address), recursor_timeout_s=0.4)
@@ -98,6 +99,7 @@ async def test_who_may_not_have_recursion_is_refused_and_not_offered_it(start: S
         assert upstream.asked == 0
 
 
+@pytest.mark.ci
 def test_without_recursors_their_library_is_not_loaded() -> None:
     program = "import sys, rostra.dns.role; sys.exit('dns.message' in sys.modules)"
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(path for path in sys.path if path)}

@@ -122,6 +122,7 @@ async def test_an_answer_with_an_alias_of_ours_is_not_called_authentic(start: St
     assert not response.flags & dns.flags.AD
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("rcode", [dns.rcode.FORMERR, dns.rcode.NOTIMP, None], ids=["FORMERR", "NOTIMP", "silence"])
 async def test_a_recursor_without_edns_is_asked_without(start: Start, rcode: dns.rcode.Rcode | None) -> None:
     async with running_upstream(Upstream(lacks_edns=True, refuses_edns=rcode), tcp=True) as upstream:

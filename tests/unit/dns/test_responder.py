@@ -17,6 +17,8 @@ from rostra.dns.responder import Responder
 
 from .support import Catalog, make_instance
 
+pytestmark = pytest.mark.ci
+
 INSTANCES = 2000
 
 

@@ -11,6 +11,8 @@ from .conftest import HOST
 from .exchanges import frame
 from .support import Catalog, make_instance
 
+pytestmark = pytest.mark.ci
+
 QUERIES = 200
 
 

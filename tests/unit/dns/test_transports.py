@@ -96,6 +96,7 @@ async def test_without_a_leader_it_keeps_answering_unless_stale_answers_are_forb
         assert [option.to_text() for option in response.options] == ["EDE 22 (No Reachable Authority): No cluster leader"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
 async def test_what_changes_between_two_questions_is_in_the_second_answer(start: Start, tcp: bool) -> None:
     catalog = small_catalog()
@@ -239,6 +240,7 @@ async def test_questions_sent_before_the_client_closes_its_half_are_answered(sta
     writer.close()
 
 
+@pytest.mark.ci
 async def test_a_client_that_does_not_read_is_not_read_from(start: Start) -> None:
     catalog = Catalog()
     catalog.add(*(make_instance(catalog.node(f"n{i}", f"10.0.{i // 256}.{i % 256}"), "web") for i in range(1000)))

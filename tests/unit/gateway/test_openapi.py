@@ -154,6 +154,7 @@ NEEDED = [
 ]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("endpoint", NEEDED)
 async def test_what_is_needed_is_served(world: World, endpoint: str) -> None:
     method, _, path = endpoint.partition(" ")

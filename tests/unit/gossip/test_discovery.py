@@ -124,6 +124,7 @@ async def test_the_configured_addresses_are_tried_again_while_no_server_is_alive
     keeping.cancel()
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_thousands_of_members_without_a_server_make_few_attempts_together() -> None:
     network = Network()

@@ -31,6 +31,7 @@ class StallingStorage(PoolStorage):
         super().save_keys(keys)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_remote", [False, True])
 @pytest.mark.parametrize(("operation", "key"), [(KeyOperation.INSTALL, NEW), (KeyOperation.USE, SECOND), (KeyOperation.REMOVE, SECOND)])
 async def test_a_change_that_cannot_be_stored_fails_and_can_be_repeated(

@@ -47,6 +47,7 @@ def test_leaving_is_told_step_by_step(caplog: pytest.LogCaptureFixture) -> None:
     assert len({record.getMessage() for record in caplog.records}) == len(LeaveStep)
 
 
+@pytest.mark.ci
 def test_a_flood_is_counted_instead_of_written(caplog: pytest.LogCaptureFixture) -> None:
     log = PoolLog("lan", "me")
     for number in range(5000):

@@ -152,6 +152,7 @@ async def test_a_key_for_some_members_reaches_no_other(pools: Pools) -> None:
     assert (a.keys, b.keys, c.keys) == ((old,), (old, new), (old,))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_restarted", [False, True])
 async def test_a_member_with_private_keys_ignores_key_queries(pools: Pools, tmp_path: Path, is_restarted: bool) -> None:
     old, new, other = bytes(16), bytes(32), bytes(24)
@@ -332,6 +333,7 @@ async def test_who_loses_the_vote_about_its_name_stops(pools: Pools) -> None:
     assert status(a, "a") is MemberStatus.ALIVE
 
 
+@pytest.mark.ci
 async def test_a_broken_invariant_ends_the_pool_with_its_error(pools: Pools, monkeypatch: pytest.MonkeyPatch) -> None:
     a = await pools.start("a")
     core, _ = a._running or (None, None)
@@ -410,6 +412,7 @@ async def test_streams_together_hold_only_so_much_that_is_incomplete(pools: Pool
     assert a.refused() == {"oversized": 1}
 
 
+@pytest.mark.ci
 async def test_a_large_state_is_exchanged_whole(pools: Pools) -> None:
     unprobed = structs.replace(LAN, probe_interval_s=1e9)  # a joining node skips members that are suspected
     a = await pools.start("a", timing=unprobed)

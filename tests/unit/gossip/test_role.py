@@ -106,6 +106,7 @@ async def test_an_event_is_sent_by_one_and_watched_at_another(nodes: Nodes) -> N
     call.cancel()
 
 
+@pytest.mark.ci
 async def test_keys_are_listed_and_changed_on_every_member(nodes: Nodes) -> None:
     first = await nodes.start("n1", keys=[OLD])
     second = await nodes.join("n2", first, keys=[OLD])

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+import pytest
+
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.role_clients.gossip import GossipClient, Members
@@ -15,6 +17,8 @@ from rostra.gossip.feed import Feed
 from rostra.gossip.pool import PoolWatch
 from rostra.gossip.servicer import MEMBERS_IN_PART, GossipServicer
 from rostra.v1 import gossip_pb2_grpc
+
+pytestmark = pytest.mark.ci
 
 IDENTITY = Identity("n1", "", "dc1")
 TAGS: Mapping[str, str] = {"role": "rostra-client", "dc": "dc1", "id": "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "note": "x" * 400}

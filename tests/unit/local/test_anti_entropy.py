@@ -332,6 +332,7 @@ def test_the_node_is_told_first() -> None:
     assert all(isinstance(step.command, Registration) and step.command.skip_node_update for step in rest)
 
 
+@pytest.mark.ci
 def test_what_an_output_costs_does_not_grow_with_how_many_are_held_back() -> None:
     """An agent with thousands of checks, each of which says something else each time, has thousands of outputs held back."""
 

@@ -136,6 +136,7 @@ async def test_those_that_wait_go_to_disk_together_and_one_that_is_refused_holds
     assert (sorted(bench.disk.records), bench.state.services()["a"].port) == (["service\0a", "service\0b", "service\0first"], 7)
 
 
+@pytest.mark.ci
 async def test_more_than_may_wait_are_refused(bench: Bench) -> None:
     bench.disk.free.clear()
     first = asyncio.create_task(bench.changes.make(add("first")))

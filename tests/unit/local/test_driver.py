@@ -24,6 +24,7 @@ def script(name: str) -> Check:
     return Check("", name, name, definition=CheckDefinition(args=("true",), interval_s=100.0))
 
 
+@pytest.mark.ci
 async def test_registrations_maintenance_and_ttl_states_are_there_after_a_restart(tmp_path: Path) -> None:
     async with living(tmp_path) as life:
         await life.driver.change(lambda state, now: state.register_service(WEB, [ttl("w")], now=now))
@@ -42,6 +43,7 @@ async def test_registrations_maintenance_and_ttl_states_are_there_after_a_restar
         assert (dict(life.driver.state.services()), life.statuses) == ({}, {"short": "critical"})
 
 
+@pytest.mark.ci
 async def test_a_file_that_takes_over_a_service_takes_it_from_what_is_kept(tmp_path: Path) -> None:
     async with living(tmp_path) as life:
         await life.driver.change(lambda state, now: state.register_service(WEB, now=now))

@@ -50,6 +50,7 @@ async def stays(servers, healthy):
     assert len(servers.seen) < 200
 
 
+@pytest.mark.ci
 @agent_rules
 @token_ends
 @in_virtual_time
@@ -99,6 +100,7 @@ FAILURES = {
 }
 
 
+@pytest.mark.ci
 @agent_rules
 @token_ends
 @pytest.mark.parametrize("failure", FAILURES)

@@ -111,6 +111,7 @@ async def test_after_a_failure_the_whole_is_compared(bench: Bench) -> None:
     await bench.until(lambda: names(bench) == ["consul", "web"])
 
 
+@pytest.mark.ci
 async def test_a_service_that_the_catalog_refuses_holds_up_no_other(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(push, "FIRST_RETRIES_S", (1.0,) * 1000)
     bench.cluster.refuses = {"a bad"}

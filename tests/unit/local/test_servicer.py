@@ -34,6 +34,7 @@ def check(**definition: Any) -> agent_pb2.RegisterCheckRequest:
     return agent_pb2.RegisterCheckRequest(check=agent_pb2.LocalCheck(check_id="alive", name="alive", definition=how))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("request_", "field"),
     [

@@ -21,6 +21,8 @@ from rostra.local.storage import LocalStore
 from rostra.v1 import catalog_pb2
 from tests.support.sizes import sized
 
+pytestmark = pytest.mark.ci
+
 WEB = Registered(
     Service(
         "web",

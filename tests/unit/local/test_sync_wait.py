@@ -133,6 +133,7 @@ def test_a_service_that_the_catalog_refuses_is_answered_at_once_and_named_in_the
     assert "the catalog refuses service 'bad'" in [record.message for record in caplog.records if record.levelno == logging.WARNING]
 
 
+@pytest.mark.ci
 def test_many_changes_at_once_are_few_writes() -> None:
     async def main() -> None:
         async with running() as bench:
@@ -144,6 +145,7 @@ def test_many_changes_at_once_are_few_writes() -> None:
     run(main())
 
 
+@pytest.mark.ci
 def test_a_caller_waits_behind_no_backlog() -> None:
     async def main() -> None:
         async with running() as bench:

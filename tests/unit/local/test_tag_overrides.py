@@ -96,6 +96,7 @@ async def test_an_override_survives_a_restart_and_a_failure_of_the_node(servers,
         assert await settled(servers, agent) == wins
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("way", ["restore", "put back"])
 @pytest.mark.parametrize("restarts", [True, False])
 @pytest.mark.parametrize("before", ["old", "theirs"])

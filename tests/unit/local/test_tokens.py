@@ -297,6 +297,7 @@ def service(token: str = "") -> agent_pb2.RegisterServiceRequest:
     return agent_pb2.RegisterServiceRequest(service=catalog_pb2.Service(name="web", id="web"), token=token)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("of_request", "in_body", "stored"),
     [("mine", "other", "mine"), ("", "other", "other"), ("default", "other", "other"), ("default", "", ""), ("", "", "")],

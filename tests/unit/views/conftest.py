@@ -87,10 +87,10 @@ class World:
 
 
 only_old = pytest.mark.parametrize("world", ["0.2"], indirect=True)
-only_today = pytest.mark.parametrize("world", ["socket", "in-process"], indirect=True)
+only_today = pytest.mark.parametrize("world", [pytest.param("socket", marks=pytest.mark.ci), "in-process"], indirect=True)
 
 
-@pytest.fixture(params=["socket", "in-process", "0.2"])
+@pytest.fixture(params=[pytest.param("socket", marks=pytest.mark.ci), "in-process", pytest.param("0.2", marks=pytest.mark.ci)])
 async def world(request: pytest.FixtureRequest) -> AsyncIterator[World]:
     world = World("socket", is_old=True) if request.param == "0.2" else World(request.param)
     yield world

@@ -115,6 +115,7 @@ REQUESTS: Sequence[tuple[Callable[[Hub], Awaitable[Any]], float]] = (
 )
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("ask", "within_s"), REQUESTS, ids=["read", "write", "stale read", "blocking read"])
 @in_virtual_time
 async def test_a_request_makes_an_idle_hub_leave_a_paused_server(ask: Callable[[Hub], Awaitable[Any]], within_s: float) -> None:

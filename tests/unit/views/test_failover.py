@@ -75,6 +75,7 @@ def about(seconds: float):
     return pytest.approx(seconds, abs=3 * TICK_S)
 
 
+@pytest.mark.ci
 def test_a_fresh_server_is_kept() -> None:
     assert Agent().next_attempt_s() == math.inf
 
@@ -114,6 +115,7 @@ def test_a_server_that_speaks_again_is_kept_and_gets_more_time_for_a_while() -> 
     assert waited_s == [about(each) for each in (0.5, 1.0, 2.0, 2.0, 0.5)]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("demand", "beside_s"), [(Demand(waits=True), 0.5), (ACTIVE, 10.0), (Demand(is_idle=True, waits=True), 10.0)])
 def test_no_timer_ends_an_attempt_and_only_a_request_hurries_a_second(demand: Demand, beside_s: float) -> None:
     agent = Agent()
@@ -137,6 +139,7 @@ def test_the_state_names_what_the_hub_does() -> None:
     assert states == [State.STAYING, State.STAYING, State.DOUBTING, State.STAYING, State.SEARCHING]
 
 
+@pytest.mark.ci
 def test_the_only_server_is_kept_through_a_pause_but_not_counted_on() -> None:
     agent = Agent("a")
     agent.report = None
@@ -205,6 +208,7 @@ def test_the_last_server_is_used_although_it_has_no_leader_and_lags() -> None:
     assert (agent.failover.server, agent.failover.is_exhausted) == (last, True)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("demand", "next_within_ms", "longest_s"), [(IDLE, 10_000, 18.0), (IDLE, 4000, 0.0), (ACTIVE, 10_000, 0.0)])
 def test_idle_agents_of_a_busy_server_do_not_come_together(demand: Demand, next_within_ms: int, longest_s: float) -> None:
     waited_s = []
@@ -218,6 +222,7 @@ def test_idle_agents_of_a_busy_server_do_not_come_together(demand: Demand, next_
     assert longest_s * 0.75 <= max(waited_s) <= longest_s + 0.05
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("servers", ["abc", "abcde"])
 def test_the_agents_of_a_lost_server_go_to_all_others_and_each_tries_them_all(servers: str) -> None:
     moves = Counter()
@@ -232,6 +237,7 @@ def test_the_agents_of_a_lost_server_go_to_all_others_and_each_tries_them_all(se
     assert len(moves) == len(servers) * (len(servers) - 1)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("answer", [FRESH, LEADERLESS, None])
 def test_a_move_to_the_leader_is_made_only_when_that_has_answered(answer: Contact | None) -> None:
     agent = Agent(population=3)

@@ -13,6 +13,7 @@ def lag_s(hub):
     return 0.0 if (lag := hub.lag()) is None else asyncio.get_running_loop().time() - lag.since
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("fault", "value"), [("silent", True), ("cut_off", True), ("hindrance", "something new")])
 @in_virtual_time
 async def test_the_lag_grows_while_no_server_is_sound_and_ends_with_the_fault(fault, value):

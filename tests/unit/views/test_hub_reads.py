@@ -222,6 +222,7 @@ async def test_a_node_is_read_by_name_in_any_case_or_by_id(world: World) -> None
     assert [request.topic.name for request in catalog.subscribes[2:]] == (["Node-A"] if world.is_old else ["node-a", "node-a", "Node-A"])
 
 
+@pytest.mark.ci
 async def test_without_a_leader_reads_wait_for_the_hold_time_and_are_then_refused_at_once_until_one_is_back(world: World) -> None:
     await world.add_catalog()
     hub = await world.add_hub(hold_s=1.0)
@@ -278,6 +279,7 @@ async def test_a_barrier_and_a_peek_are_a_default_read_in_two_halves(world: Worl
     assert len((await hub.read([NODES, WEB], DEFAULT)).views[1]) == 1
 
 
+@pytest.mark.ci
 async def test_waiters_are_woken_once_by_their_own_change_and_never_by_others(world: World) -> None:
     await world.add_catalog()
     world.cluster.register("n1", "web")
@@ -367,6 +369,7 @@ async def test_topics_that_are_waited_on_do_not_give_way_and_take_no_place(world
     await waiter
 
 
+@pytest.mark.ci
 async def test_idle_topics_are_let_go(world: World) -> None:
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")
@@ -391,6 +394,7 @@ async def test_a_hub_that_stops_refuses_all_who_wait(world: World) -> None:
         await hub.read([NODES], DEFAULT)
 
 
+@pytest.mark.ci
 async def test_a_hub_that_was_as_fresh_as_the_leader_remembers_it(world: World) -> None:
     """``max_stale`` needs this when the leader is gone."""
     catalog = await world.add_catalog()

@@ -15,6 +15,8 @@ from rostra.v1.common_pb2 import ReadMeta
 from rostra.views.instances.selected import Selection, ServiceState, select
 from rostra.views.view import View
 
+pytestmark = pytest.mark.ci
+
 
 def received(node, meta_bytes, output_bytes):
     service = Service("web-1", "web", meta={"text": node.ljust(meta_bytes)})

@@ -31,6 +31,7 @@ def test_a_small_fleet_follows_the_leader_but_not_all_at_once() -> None:
     assert 150 < halfway["c"] == 400 - halfway[""] < 250
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("leader", "population", "seats"), [("b", 1500, LIMITS.leader_seats), ("b", 0, 0), ("", 1, 0), ("other", 1, 0)])
 def test_the_leader_gets_its_share_and_the_seats(leader: str, population: int, seats: int) -> None:
     plain, chosen = settled(fleet(1500), 0.0, SERVERS, "", 0), settled(fleet(1500), 0.0, SERVERS, leader, population)

@@ -6,6 +6,8 @@ import asyncio
 import gc
 import weakref
 
+import pytest
+
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.channels import TokenChannel, connect
 from rostra.common.rpc.doors import Door
@@ -15,6 +17,8 @@ from rostra.v1 import catalog_stream_pb2_grpc
 from rostra.views.hub import Hub
 from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.waiting import until
+
+pytestmark = pytest.mark.ci
 
 
 class StartingCatalog(catalog_stream_pb2_grpc.CatalogStreamServiceServicer):

@@ -129,6 +129,7 @@ async def test_a_call_follows_the_views_unless_it_cannot_be_repeated_and_may_sti
     assert str(*await asyncio.gather(asked, return_exceptions=True)) == expected
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("call", [*APPLIED_ONCE, *NOT_REPEATED, *READS])
 async def test_a_request_waits_until_the_views_have_found_a_leader(call: Call) -> None:
     views, first = Views(), Channel(NoLeader())

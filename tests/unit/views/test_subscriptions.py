@@ -250,6 +250,7 @@ def test_kept_answers_are_bounded_in_bytes_and_random_names_displace_none(line: 
     assert len(subscriptions) == 0
 
 
+@pytest.mark.ci
 def test_random_names_that_are_asked_again_and_again_become_few_subscriptions(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER)
     asked = [answer(subscriptions, Topic(TopicKind.SERVICE, f"s{number}")) for number in range(MAX_MISSING + 30) for _ in range(3)]

@@ -120,6 +120,7 @@ async def test_a_client_gets_the_endpoints_at_once_and_each_change_that_it_can_s
         assert await client.next() == ["10.0.0.1", "10.0.0.2"]
 
 
+@pytest.mark.ci
 async def test_nothing_is_said_before_the_catalog_has_caught_up(views: Views) -> None:
     views.has_caught_up = False
     assignments = Assignments(views, lambda token: views, Names("dc1", ()), only_passing=False)
@@ -173,6 +174,7 @@ async def test_there_is_a_limit_for_names(assignments: Assignments) -> None:
         assignments.watch(WEB, client)
 
 
+@pytest.mark.ci
 async def test_new_clients_get_nothing_while_nobody_can_check_the_token(views: Views, assignments: Assignments) -> None:
     old, new = Client(), Client()
     views.add("10.0.0.1")
@@ -205,6 +207,7 @@ async def test_an_unknown_token_ends_the_stream_unless_there_is_no_server_to_ask
     assert await patient.next() == []
 
 
+@pytest.mark.ci
 async def test_an_unknown_token_of_the_agent_is_a_refusal_until_it_is_known(views: Views, assignments: Assignments) -> None:
     views.refusal = PermissionDenied("ACL not found")
     client = Client()

@@ -67,6 +67,7 @@ def papers(secrets: Heritage, cluster_id: str = "") -> Papers:
     return Papers(node="new", datacenter="dc1", domain="consul.", is_server=True, token="own", **known)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(8))
 @in_virtual_time
 async def test_of_servers_that_start_together_with_two_files_only_those_of_one_file_start(seed: int) -> None:

@@ -46,6 +46,7 @@ def chain_of(secrets: Heritage, kind: str = "server", node: str = "one", address
     return certify_member(secrets, kind, NAMES, node, public_part(KEY), address, timedelta(hours=1), utc_now())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("known", [0, 1, MAX_FORMER], ids=["present", "former", "oldest"])
 async def test_a_chain_is_verified_with_any_one_authority_of_the_cluster(known: int, tmp_path: Path) -> None:
     secrets = after_changes(MAX_FORMER)

@@ -61,6 +61,7 @@ async def nobody(address, *arguments):
     raise Unavailable(f"{address}: no answer")
 
 
+@pytest.mark.ci
 async def test_a_lone_server_makes_each_file_from_the_others(tmp_path, caplog):
     server = await Site(tmp_path).server.begin(FILE)
     server.ask, secrets = nobody, server.keys.heritage()
@@ -80,6 +81,7 @@ async def test_what_only_the_damaged_secrets_had_returns_with_the_first_report(s
     assert site.server.keys.heritage() == site.secrets
 
 
+@pytest.mark.ci
 async def test_a_client_fetches_each_file_also_after_the_ca_has_changed(site, caplog):
     client = await site.client("web")
     await site.rotate(SecretKind.AUTHORITY)
@@ -104,6 +106,7 @@ async def test_a_client_waits_for_a_server_and_names_the_file(site, caplog):
         await stop(starting)
 
 
+@pytest.mark.ci
 async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_newest_one_that_it_knows(site, caplog):
     client, sent = await site.client("web"), []
     folder = client.keys.folder
@@ -117,6 +120,7 @@ async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_n
     assert not any(callable(each) or isinstance(each, Renew) for each in sent)
 
 
+@pytest.mark.ci
 async def test_a_client_that_is_no_member_is_told_the_way_back(site):
     client = await site.client("web")
     folder = client.keys.folder
@@ -126,6 +130,7 @@ async def test_a_client_that_is_no_member_is_told_the_way_back(site):
         await client.start()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", ["node-key.pem", "token"])
 async def test_damage_before_the_admission_does_not_count(site, name):
     client = site.node("web")

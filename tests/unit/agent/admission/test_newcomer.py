@@ -67,6 +67,7 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
     await server.port.stop()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("authority", [PRESENT.authority, *PRESENT.former_authorities], ids=["present", "former", "first"])
 async def test_an_invitation_outlives_its_authority_and_its_addresses(server: Server, authority: str) -> None:
     dead = (f"127.0.0.2:{server.number}",)
@@ -81,6 +82,7 @@ async def test_a_server_that_awaits_its_first_tokens_is_no_cluster_and_is_not_as
     assert (await server.newcomer().ask_once(REQUEST), server.admits) == (None, [])
 
 
+@pytest.mark.ci
 async def test_it_waits_unless_the_refusal_is_final(server: Server) -> None:
     server.decision = Answer(error="a living node has the name")
     assert await server.newcomer().ask_once(REQUEST) is None
@@ -91,6 +93,7 @@ async def test_it_waits_unless_the_refusal_is_final(server: Server) -> None:
         await server.newcomer().ask_once(REQUEST)
 
 
+@pytest.mark.ci
 async def test_another_cluster_ends_the_search_only_if_nothing_else_is_left(server: Server) -> None:
     other = {"fingerprint": bytes(32)}
     with pytest.raises(RostraError, match="a server of another cluster"):

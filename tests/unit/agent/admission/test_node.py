@@ -51,6 +51,7 @@ def after_changes(count: int):
     return replace(FILE, heritage=replace(secrets, epoch=2 * count + 1, trusts_former=False, ancestors=("lost",)))
 
 
+@pytest.mark.ci
 async def test_gossip_gets_the_new_key_on_a_server_and_on_a_client(site):
     client = await site.client("web")
     await site.rotate(SecretKind.GOSSIP_KEY)
@@ -59,6 +60,7 @@ async def test_gossip_gets_the_new_key_on_a_server_and_on_a_client(site):
     assert client.keys.folder.read_papers().epoch == site.secrets.epoch
 
 
+@pytest.mark.ci
 async def test_a_report_needs_the_private_key_of_the_node_besides_its_token(site):
     client, other = await site.client("web"), make_key()
     await client.reporter.report()
@@ -99,6 +101,7 @@ async def test_init_begins_no_second_cluster(site):
     assert not (second.data / "admission").exists()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_server", [False, True], ids=["client", "server"])
 @pytest.mark.parametrize("is_of_0_3", [False, True], ids=["has reported", "folder of 0.3"])
 async def test_a_node_that_was_off_starts_with_a_newer_invitation(site, caplog, is_server, is_of_0_3):
@@ -131,6 +134,7 @@ async def test_the_warning_comes_also_if_the_cluster_of_the_folder_is_gone(tmp_p
     assert reporter.UNKNOWN_FILE in caplog.text
 
 
+@pytest.mark.ci
 async def test_a_cluster_begins_from_an_exported_file_and_goes_on(tmp_path):
     file = after_changes(2)
     async with site_in(tmp_path, file) as site:
@@ -143,6 +147,7 @@ async def test_a_cluster_begins_from_an_exported_file_and_goes_on(tmp_path):
         assert site.server.keys.heritage() == site.secrets
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("heritage", [FILE.heritage, new_heritage("consul.")], ids=["outdated", "of another cluster"])
 async def test_a_server_that_meets_an_unknown_ca_begins_no_cluster(tmp_path, heritage):
     async with site_in(tmp_path, after_changes(MAX_FORMER + 1)) as site:

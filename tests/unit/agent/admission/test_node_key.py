@@ -122,6 +122,7 @@ async def test_a_role_without_files_exits_with_advice_when_gossip_answers_elsewh
             await enter(loaded(door, *flags))
 
 
+@pytest.mark.ci
 async def test_a_process_without_gossip_fetches_the_secrets_and_confirms_nothing(site):
     node = await site.node("s3").start(KEY, await site.invitation(for_servers=True), *APART)
     await site.rotate(SecretKind.GOSSIP_KEY)
@@ -130,6 +131,7 @@ async def test_a_process_without_gossip_fetches_the_secrets_and_confirms_nothing
     assert (confirmed(site, node), node.gossip_keys) == (0, ())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("state", "waits"), [("running", True), ("waiting", True), ("unknown", True), ("down", False), ("stopped", False)])
 async def test_gossip_confirms_an_epoch_when_each_running_process_has_it(site, state, waits):
     node = await site.node("s3").start(KEY, await site.invitation(for_servers=True))
@@ -151,6 +153,7 @@ async def test_a_process_that_gossip_does_not_answer_goes_on_reporting(site):
     assert await reports.step()
 
 
+@pytest.mark.ci
 async def test_only_the_key_of_the_server_itself_gets_its_files_without_a_record_in_the_log(site):
     await site.server.reporter.report()
     own, other = site.server.keys.folder.key.read_bytes(), make_key()
@@ -165,6 +168,7 @@ async def test_only_the_key_of_the_server_itself_gets_its_files_without_a_record
             await report(shown, other)
 
 
+@pytest.mark.ci
 async def test_a_newcomer_stores_the_admission_ports(site):
     assert (await site.client("web")).keys.folder.read_papers().issuers == (f"127.0.0.1:{site.port}",)
 

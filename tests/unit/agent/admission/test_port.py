@@ -67,6 +67,7 @@ async def test_no_request_gets_a_name_of_a_server(server: Server) -> None:
     assert not answer.gossip_keys
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "line", [b"\n", b"\xff\n", b'{"type":"renew"}\n', b'{"x":' + b"[" * 9000 + b"\n", b"x" * (MAX_LINE_BYTES + 1)], ids=len
 )

@@ -24,6 +24,7 @@ def replica(folder, invitation):
     return load(["-servers=127.0.0.2:9300", f"-data-dir={folder}", invitation], {}, role="dns")
 
 
+@pytest.mark.ci
 async def test_neither_the_admission_nor_a_report_gives_a_gossip_key(tmp_path):
     answers = []
 

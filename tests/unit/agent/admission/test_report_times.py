@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 from collections import Counter
 
+import pytest
+
 from rostra.agent.admission.report_times import LONGEST_DOUBT_S, REPORTS_PER_S, ReportTimes
 
 
@@ -42,6 +44,7 @@ def test_a_forged_tag_causes_one_report_a_minute() -> None:
     assert 50 < len(reports(rested(), 3600, has_news=True)) < 3600 / LONGEST_DOUBT_S + 8
 
 
+@pytest.mark.ci
 def test_thousands_of_clients_spread_their_reports_of_a_new_epoch() -> None:
     per_second = Counter(int(reports(rested(2000, seed), 23, has_news=True)[0]) for seed in range(2000))
     assert max(per_second.values()) < 1.5 * REPORTS_PER_S

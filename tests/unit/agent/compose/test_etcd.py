@@ -81,6 +81,7 @@ def test_files_that_cannot_be_used_are_named(tmp_path: Path) -> None:
     assert not _read_pems(NOTHING)
 
 
+@pytest.mark.ci
 def test_an_agent_on_raft_imports_nothing_of_etcd() -> None:
     built = ("answering", "catalog", "composition")
     modules = ", ".join(["rostra.agent.main", "rostra.consensus.raft.role", *(f"rostra.agent.compose.{each}" for each in built)])

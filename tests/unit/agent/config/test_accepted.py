@@ -125,6 +125,7 @@ FILES: dict[str, Accepted] = {
 }  # fmt: skip
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("name", FILES)
 def test_a_file_keeps_its_meaning(name: str, encoding: str, tmp_path: Any, loaded: Callable[..., Any]) -> None:

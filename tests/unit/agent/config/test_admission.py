@@ -114,6 +114,7 @@ def test_on_etcd_a_server_needs_no_other_and_init_is_refused(loaded: Load, probl
     assert (server.bootstrap_expect, server.voters_expected) == (3, 1), "the status expects three, and no election waits for them"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("role", [None, "gossip", "consensus"])
 @pytest.mark.parametrize(
     ("block", "advice"), [("", "TLS, and etcd.user"), (USER, "add etcd.ca_file for TLS"), (TLS, "add etcd.user or etcd.cert_file")]

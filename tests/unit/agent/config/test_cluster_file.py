@@ -57,6 +57,7 @@ def test_a_backup_implies_init(loaded: Load, tmp_path: Path, content: bytes | No
     assert settings.admission.init_from
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("content", "more", "problem"),
     [

@@ -27,6 +27,7 @@ def listens(found: Loaded) -> str:
     return " ".join(found.settings.addresses.grpc) if found.settings.ports.grpc > 0 else "closed"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("client", "http", "grpc"),
     [
@@ -53,6 +54,7 @@ def test_the_port_listens_only_where_http_does(loaded: Load, client: str, http: 
     assert bool(found.settings.public_grpc.note) == (grpc != client)
 
 
+@pytest.mark.ci
 def test_no_address_of_a_network_is_new_or_beyond_those_of_http(loaded: Load) -> None:
     one = ["0.0.0.0", "::", "127.0.0.1", "::1", "10.1.2.3", "fd00::1"]
     lists = [*([each] for each in one), ["127.0.0.1", "10.1.2.3"], ["0.0.0.0", "::"]]
@@ -115,6 +117,7 @@ def test_beside_plain_http_the_addresses_of_https_count_if_the_port_is_as_strict
     assert listens(load(loaded, LOCAL_HTTP, f"ports {{ https = 8501 }} tls {{ {tls} }}")) == grpc
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("settings", "is_mention"),
     [

@@ -104,6 +104,7 @@ def test_only_what_would_open_something_is_refused_and_says_what_to_write() -> N
     assert all("remove" in key.note for key in refused.values())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("text", "is_refused"),
     [
@@ -132,6 +133,7 @@ def test_an_audit_log_that_is_off_may_have_any_sinks(loaded: Load) -> None:
     assert not loaded("-dev", '-hcl=audit { enabled = false sink "a" { type = "other" } sink "b" { } }').settings.audit.enabled
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "path", [path for path, key in SETTINGS.items() if key.kind in (Kind.ADDRESS, Kind.ADDRESSES) and "ipv4" not in path]
 )
@@ -160,6 +162,7 @@ def test_a_block_may_be_a_list_of_tables_in_json(loaded: Load, write: Callable[[
     assert settings.discovery.services == ({"name": "web", "meta": {"a": "b"}, "weights": {"passing": 3}},)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("path", "texts", "value"),
     [

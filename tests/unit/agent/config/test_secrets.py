@@ -12,6 +12,7 @@ from rostra.agent.config.effective import as_json, as_text
 CHECK = 'check { name = "a" interval = "1s" %s }'
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "text",
     [

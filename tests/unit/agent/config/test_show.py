@@ -82,6 +82,7 @@ def test_the_effective_configuration_as_json_gives_the_same_settings_again(
     assert loaded("-config-file=effective.json").settings == msgspec.structs.replace(first.settings, ports=ports, public_grpc=grpc)
 
 
+@pytest.mark.ci
 def test_reading_the_configuration_needs_neither_an_event_loop_nor_grpc() -> None:
     heavy = "{'asyncio', 'grpc', 'hcl2', 'lark', 'google.protobuf'}"
     script = f"import sys; from rostra.agent.config import help, effective, reload; print({heavy} & set(sys.modules))"

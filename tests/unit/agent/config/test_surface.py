@@ -225,6 +225,7 @@ def _changes_nothing(result: Loaded, beside: list[str], machine: Machine) -> boo
         return False
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", [*KEYS_OF_2_3, *KEYS_OF_3_5])
 def test_each_key_of_the_surface_works_or_is_warned_of_or_is_refused_by_name(
     path: str, write: Callable[[str, str], str], machine: Machine
@@ -239,6 +240,7 @@ WITH_FOLDER = {"init", "init_from", "invite", "invite_file", "node_key_file", "a
 FURTHER = sorted(path for path in set(SETTINGS) - WITH_FOLDER - set(KEYS_OF_2_3) - set(KEYS_OF_3_5) if not path.startswith("upstreams."))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", FURTHER)
 def test_each_further_key_of_the_table_does_what_its_row_says(path: str, write: Callable[[str, str], str], machine: Machine) -> None:
     key = SETTINGS[path]
@@ -252,6 +254,7 @@ def test_a_runner_needs_networks_and_a_plain_group(block: str, name: str, machin
         load(["-dev", f"-hcl=external_checks {{ {block} }}"], {}, machine=machine)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("flag", FLAGS_OF_2_2)
 def test_each_flag_of_the_surface_works_or_is_warned_of_or_is_refused_by_name(
     flag: str, write: Callable[[str, str], str], machine: Machine
@@ -267,6 +270,7 @@ def test_each_flag_of_the_surface_works_or_is_warned_of_or_is_refused_by_name(
     assert outcome(key, [f"-{flag}={text}"], machine, f"-{flag}") is key.support
 
 
+@pytest.mark.ci
 def test_a_security_setting_that_is_switched_off_is_accepted(write: Callable[[str, str], str], loaded: Callable[..., Loaded]) -> None:
     paths = [path for path in SETTINGS if path.startswith(SECURITY)]
     assert len(paths) > 30

@@ -126,6 +126,7 @@ def test_an_action_that_finds_nothing_is_named() -> None:
     assert fill_in("127.0.0.1 {{ GetInterfaceIP `eth9` }}", MACHINE) == ("127.0.0.1", ("{{ GetInterfaceIP `eth9` }}",))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("rfc", "inside"),
     {

@@ -39,6 +39,7 @@ def test_a_duration_is_written_short(seconds: float, text: str) -> None:
     assert format_duration(seconds) == text
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("argument", "problem"),
     [

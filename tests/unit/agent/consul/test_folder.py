@@ -60,6 +60,7 @@ def edit(folder: Path, part: str, entry_id: str, change: Callable[[Any], object]
     path.write_text(json.dumps(content))
 
 
+@pytest.mark.ci
 def test_everything_is_taken_and_consuls_files_stay(folder: Path) -> None:
     before = consuls_files(folder)
     start(folder)
@@ -84,6 +85,7 @@ def test_everything_is_taken_and_consuls_files_stay(folder: Path) -> None:
     assert all(path.stat().st_mode & 0o077 == 0 for path in own.rglob("*"))
 
 
+@pytest.mark.ci
 def test_a_service_that_is_deregistered_later_stays_away(folder: Path) -> None:
     start(folder)
     stored(folder, {node_service_key("plain"): None})
@@ -91,6 +93,7 @@ def test_a_service_that_is_deregistered_later_stays_away(folder: Path) -> None:
     assert "plain" not in stored(folder)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("renames", range(0, 12, 3))
 def test_after_a_crash_the_takeover_begins_again(folder: Path, monkeypatch: pytest.MonkeyPatch, renames: int) -> None:
     left, rename = iter(range(renames)), os.replace
@@ -164,6 +167,7 @@ def test_a_folder_that_the_released_version_shared_with_consul_stays_in_use(fold
     assert own_folder(str(folder)) == str(folder)
 
 
+@pytest.mark.ci
 def test_the_way_back_has_the_registrations_of_now_and_permits_another_move(folder: Path) -> None:
     start(folder)
     definition = CheckDefinition(h2ping="127.0.0.1:1", h2ping_plaintext=True, interval_s=1.5, failures_before_warning=2)

@@ -129,6 +129,7 @@ def test_every_method_that_the_port_offers_has_a_row() -> None:
     assert {path for path in offered(Listener.GRPC_PORT) if not path.startswith("/grpc.")} <= COUNTERPARTS.keys()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", sorted(METHODS.keys() - NOT_PUBLIC))
 def test_each_request_of_each_public_method_has_counterparts_that_are_endpoints(path: str) -> None:
     row = COUNTERPARTS[path]
@@ -141,6 +142,7 @@ def test_each_request_of_each_public_method_has_counterparts_that_are_endpoints(
             assert each in ROUTES or each.startswith(tuple(begins)) or is_below, each
 
 
+@pytest.mark.ci
 async def test_with_everything_blocked_no_request_reaches_a_method() -> None:
     closed, other = Port(blocking("/")), Port(blocking("/ui"))
     for path in METHODS:

@@ -160,6 +160,7 @@ async def test_the_key_of_a_link_never_counts_as_that_of_a_node(port: Port) -> N
         assert isinstance(await refusal(await port.connect(certificate(NEW, CLIENT, node, link.key))), PermissionDenied)
 
 
+@pytest.mark.ci
 async def test_a_certificate_that_names_a_node_needs_the_key_of_its_record(port: Port) -> None:
     member, before = certificate(NEW, CLIENT, "a"), refused()
     await port.admit("a", member)
@@ -183,6 +184,7 @@ async def test_a_certificate_without_a_node_needs_its_key_in_a_record_when_all_h
     assert not own.done()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_replaced", [False, True])
 async def test_the_calls_of_a_former_member_end_also_if_it_does_not_read(port: Port, is_replaced: bool) -> None:
     gone, staying = certificate(NEW, CLIENT, "a"), certificate(NEW, CLIENT, "b")
@@ -202,6 +204,7 @@ async def test_the_calls_of_a_former_member_end_also_if_it_does_not_read(port: P
     assert not other.done()
 
 
+@pytest.mark.ci
 async def test_only_members_keep_a_connection_of_a_former_authority(port: Port) -> None:
     server, client, older = certificate(OLD, SERVER), certificate(OLD, CLIENT, "client"), certificate(OLD, CLIENT)
     await port.admit("server", server, is_server=True)
@@ -226,6 +229,7 @@ async def test_only_members_keep_a_connection_of_a_former_authority(port: Port) 
     assert [(call.done(), await refusal(channel)) for channel, call in staying] == [(False, None)] * len(members)
 
 
+@pytest.mark.ci
 async def test_a_catalog_that_may_lag_has_the_caller_try_again(port: Port) -> None:
     member, newcomer = certificate(NEW, CLIENT, "a"), certificate(NEW, CLIENT, "b")
     await port.admit("a", member)

@@ -114,6 +114,7 @@ async def test_no_read_needs_a_right_that_only_the_guard_checks(tmp_path):
         assert [each for each in rights if not (each.hides or each.on is On.ELSEWHERE or each.resource in DECIDED_LATER)] == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("blocked", "status", "fast_reads"), [((), b"200", 3), (("/v1/kv/app/B",), b"403", 0)])
 @in_virtual_time
 async def test_repeated_reads_of_an_allowed_key_do_not_unblock_another(tmp_path, blocked, status, fast_reads):
@@ -127,6 +128,7 @@ async def test_repeated_reads_of_an_allowed_key_do_not_unblock_another(tmp_path,
             assert len(short) == fast_reads
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("limits", "status", "fast_reads"),
     [

@@ -97,6 +97,7 @@ def record_id(kind, who):
     return f"{kind * 8}-0000-4000-8000-{list(SECRETS).index(who):012}"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("who", RIGHTS)
 @in_virtual_time
@@ -113,6 +114,7 @@ async def test_reads_match_the_model(tmp_path, place, who):
         assert bool(port.forwarded) == (place == "tight")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("place", PLACES)
 @in_virtual_time
 async def test_a_hidden_change_does_not_lower_the_index_of_a_blocking_read(tmp_path, place):
@@ -138,6 +140,7 @@ async def test_the_view_and_the_catalog_continue_each_others_pages(tmp_path, mon
         assert [row for page in found for row in rows(page)] == site.model.rows(WEB, "management")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("place", PLACES)
 @in_virtual_time
 async def test_a_change_is_encoded_once_for_all_watchers(tmp_path, place, monkeypatch):
@@ -157,6 +160,7 @@ async def test_a_change_is_encoded_once_for_all_watchers(tmp_path, place, monkey
         assert len(encoded) == 1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("place", PLACES)
 @in_virtual_time
 async def test_an_unchanged_list_is_not_sent(tmp_path, place):
@@ -173,6 +177,7 @@ async def test_an_unchanged_list_is_not_sent(tmp_path, place):
         short.cancel()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("place", PLACES)
 @pytest.mark.parametrize("options", [{}, STALE])
 @pytest.mark.parametrize(("who", "other"), [("narrow", "anonymous"), ("anonymous", "narrow")])
@@ -211,6 +216,7 @@ async def test_a_deleted_token_ends_its_calls_also_between_parts(tmp_path, place
                 await anext(parts)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("place", "lost"), [("server", "leader"), ("client", "leader"), ("client", "server")])
 @in_virtual_time
 async def test_only_stale_reads_outlast_the_hold_time(tmp_path, place, lost):
@@ -244,6 +250,7 @@ async def test_only_stale_reads_outlast_the_hold_time(tmp_path, place, lost):
         stale.cancel()
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_calls_beyond_the_limit_and_invalid_ones_are_refused(tmp_path, monkeypatch):
     monkeypatch.setattr(instance_reads, "MAX_WAITING", 1)
@@ -299,6 +306,7 @@ async def test_report_mode_logs_the_missing_node_permissions_of_each_token(tmp_p
             call.cancel()
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_partial_list_is_marked_if_the_down_policy_allows_the_call(tmp_path):
     async with port_at(tmp_path, "client") as (site, port):

@@ -15,6 +15,8 @@ from tests.support.virtual_time import in_virtual_time
 from .model import Ask, sees
 from .site import site_with
 
+pytestmark = pytest.mark.ci
+
 
 async def resolve(agent, name, qtype):
     question = urlsafe_b64encode(dns.message.make_query(name, qtype).to_wire()).decode().rstrip("=")

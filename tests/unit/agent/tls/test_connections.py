@@ -131,6 +131,7 @@ async def test_a_client_needs_no_certificate_where_the_server_was_told_so(pki: P
         await until(lambda: is_let_in(channel))
 
 
+@pytest.mark.ci
 async def test_any_name_will_do_unless_told_otherwise(pki: Pki, serve: Serve, caplog: pytest.LogCaptureFixture) -> None:
     pki.make("odd", names=["*.example.org", "n7.example.net"])
     server = await serve(only("internal_rpc", pki.settings("odd")))
@@ -152,6 +153,7 @@ async def test_a_client_cannot_pose_as_a_server_where_names_are_checked(pki: Pki
     await connector.close()
 
 
+@pytest.mark.ci
 async def test_a_server_of_another_datacenter_is_refused_where_names_are_checked(pki: Pki, serve: Serve) -> None:
     pki.make("far", names=["server.dc2.consul", "localhost"])
     server = await serve(only("internal_rpc", pki.settings("far")))

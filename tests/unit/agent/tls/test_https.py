@@ -17,6 +17,8 @@ from tests.support.virtual_time import skip
 
 from .pki import Pki
 
+pytestmark = pytest.mark.ci
+
 Talk = Callable[..., Any]
 
 

@@ -67,6 +67,7 @@ class Node:
             await door.stop()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("names", "kinds"),
     [

@@ -41,6 +41,7 @@ def judge_of(*servers: Handlers) -> CatalogJudge:
     return CatalogJudge(Servers(upstreams, cast(Any, Views()), 60.0, random.Random(1)), Callers(views, "dc1"))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_older", [False, True])
 @pytest.mark.parametrize(
     ("rules", "permitted"),
@@ -69,6 +70,7 @@ async def test_without_a_server_only_force_leave_goes_on() -> None:
             await judge_of().authorize(operation)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("fields", "field"), [({}, "operation"), ({"operation": 5, "member": "x" * 1025}, "member")])
 async def test_a_bad_request_names_its_field(world: World, fields: dict[str, Any], field: str) -> None:
     with pytest.raises(BadRequest) as error:

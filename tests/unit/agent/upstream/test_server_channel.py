@@ -168,6 +168,7 @@ async def test_blocking_reads_get_their_wait_time_and_leave_room_for_writes() ->
     assert set(await reads) == {b"response"}
 
 
+@pytest.mark.ci
 async def test_errors_name_their_cause() -> None:
     agent = Agent()
     agent.first.fault = "has no leader"

@@ -114,6 +114,7 @@ async def test_a_clone_has_the_links_and_the_end_of_the_other_token(access: Acce
         await access.clone(ID_1)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("wish", "ttl_s", "text"),
     [
@@ -163,6 +164,7 @@ async def test_a_token_cannot_delete_itself(access: AccessClient) -> None:
         await access.resolve(made.secret_id)
 
 
+@pytest.mark.ci
 async def test_a_secret_in_place_of_the_accessor_id_is_not_reported_as_deleted(access: AccessClient) -> None:
     made = await token(access, Token(""))
     with pytest.raises(BadRequest, match=r"^This is the SecretID of a token, not its AccessorID$"):
@@ -170,6 +172,7 @@ async def test_a_secret_in_place_of_the_accessor_id_is_not_reported_as_deleted(a
     await access.resolve(made.secret_id)
 
 
+@pytest.mark.ci
 async def test_the_leader_removes_expired_tokens(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rostra.catalog.acl.writes.MIN_TTL_S", 0.0)
     world.consensus.first_ns = time.time_ns()

@@ -69,6 +69,7 @@ async def test_the_record_has_the_kind_the_invitation_the_key_and_the_address(wo
     assert known.renewed_ns >= made.create_time_ns
 
 
+@pytest.mark.ci
 async def test_a_server_marks_its_own_record(world: World) -> None:
     await world.until(lambda: token_of(world, "n1").membership is not None)
     own = token_of(world, "n1")
@@ -130,6 +131,7 @@ async def test_a_name_that_only_gossip_knows_is_free(world: World, admissions: A
     await admit(admissions, await invite(world, for_servers=True), "early", host="10.0.0.2")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("was_server", "for_servers", "host", "refusal"),
     [

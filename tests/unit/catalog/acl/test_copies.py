@@ -192,6 +192,7 @@ async def test_the_stream_has_all_records_and_then_the_changes(source: World) ->
         call.cancel()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("secret", "tokens", "message"), [(S1, True, "acl:write"), ("", False, "acl:read"), ("nobody", False, "not found")]
 )

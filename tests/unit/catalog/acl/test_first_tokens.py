@@ -31,6 +31,7 @@ def next_leader(world: World, **settings: str) -> AccessLeader:
     return AccessLeader(world.role._parts, replace(SETTINGS, first_tokens=FIRST, **settings))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("made_before", range(3))
 async def test_any_leader_completes_them_and_none_makes_them_again(made_before: int) -> None:
     world = await start(SETTINGS)

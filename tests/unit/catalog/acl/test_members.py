@@ -51,6 +51,7 @@ async def log_runs_on(world: World, time_ns: int) -> None:
     await asyncio.sleep(SOON_S)
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("_any_version")
 @in_virtual_time
 async def test_gossip_alone_brings_no_node_and_is_a_trouble_after_a_while() -> None:
@@ -67,6 +68,7 @@ async def test_gossip_alone_brings_no_node_and_is_a_trouble_after_a_while() -> N
         assert strangers() == []
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("_any_version")
 @pytest.mark.parametrize("for_servers", [False, True])
 @in_virtual_time
@@ -79,6 +81,7 @@ async def test_autopilot_adds_only_a_node_that_was_admitted_as_a_server(for_serv
         assert ("a" in world.consensus.servers.added) == for_servers
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("_any_version")
 @pytest.mark.parametrize("other", [replace(member(id=ID_2), address="10.0.0.66"), member(id=ID_3), member(server=True, id=ID_2)])
 @in_virtual_time
@@ -98,6 +101,7 @@ async def test_a_member_that_does_not_fit_neither_changes_a_node_nor_keeps_it_pa
         assert ("a", "consul") not in world.role.driver.state.store.services
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("node_id", "address"), [(ID_2, "10.0.0.2"), (ID_3, HOST)])
 @in_virtual_time
 async def test_a_node_with_a_new_address_or_id_passes_soon_after_its_agent_has_registered_it(node_id: str, address: str) -> None:
@@ -112,6 +116,7 @@ async def test_a_node_with_a_new_address_or_id_passes_soon_after_its_agent_has_r
         assert seen(world) == (node_id, address, "passing")
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("_any_version")
 @in_virtual_time
 async def test_nodes_whose_tokens_are_deleted_leave_the_catalog_however_many_they_are() -> None:
@@ -126,6 +131,7 @@ async def test_nodes_whose_tokens_are_deleted_leave_the_catalog_however_many_the
         assert [node.name for node in world.role.driver.state.store.nodes] == ["printer"]
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("_any_version")
 @pytest.mark.parametrize(("max_uses", "revokes"), [(0, False), (0, True), (1, True)])
 @in_virtual_time

@@ -15,6 +15,8 @@ from ..conftest import World
 from .admitting import admit, invitations, invite, later, token_of
 from .admitting import world as world
 
+pytestmark = pytest.mark.ci
+
 WEB = (Link("", "web"),)
 
 

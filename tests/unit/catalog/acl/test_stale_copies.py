@@ -21,6 +21,8 @@ from tests.support.virtual_time import in_virtual_time
 from ..conftest import stop
 from ..two_datacenters import COPYING, OTHER, two_datacenters
 
+pytestmark = pytest.mark.ci
+
 CAUSES = {
     "the replication token is deleted": lambda both: both.delete(COPYING),
     "the link is cut": lambda both: [server.hang() for server in both.east],

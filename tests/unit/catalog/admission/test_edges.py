@@ -86,6 +86,7 @@ async def test_a_report_keeps_the_mark_and_no_change_of_secrets_waits_for_a_repl
         assert [each.name for each in await world.role.secrets.followers()] == ["n1"]
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_new_leader_gives_silent_replicas_time_to_report(monkeypatch):
     monkeypatch.setattr(leases, "KEPT_S", 0.0)

@@ -74,6 +74,7 @@ async def test_the_record_of_a_server_ends_a_while_after_its_lease_whoever_leads
         assert (seen(world, "gone") is None) == (engine is Leases)
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_removal_needs_no_majority_of_the_servers_but_one_that_remains() -> None:
     async with cluster() as world:

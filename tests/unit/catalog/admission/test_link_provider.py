@@ -137,12 +137,14 @@ async def test_a_bad_invite_request_changes_nothing(world):
     assert (await admit(world, await invite(world, "a" * 63))).is_link
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("world", [{"denies_by_default": False}, {"denies_by_default": True, "report_only": True}], indirect=True)
 async def test_a_cluster_that_does_not_enforce_policies_invites_no_link(world):
     with pytest.raises(Conflict, match="default_policy"):
         await invite(world)
 
 
+@pytest.mark.ci
 async def test_policies_that_show_no_instance_cause_a_warning(world):
     await policy(world, "web", WEB)
     await policy(world, "denied", NODES.replace("read", "deny"))
@@ -211,6 +213,7 @@ async def test_links_and_nodes_share_neither_invitations_nor_names(world):
     assert token_of(world, "link-north").membership.is_server
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "rule", ['key "a" { policy = "read" }', 'service "a" { policy = "write" }', 'service "a" { policy = "read" intentions = "write" }']
 )
@@ -283,6 +286,7 @@ async def test_frequent_reports_cost_one_write_and_no_backup(world):
     assert without_link != with_link == tokens.credentials_digest
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_silent_link_never_expires_and_is_neither_replica_nor_node(monkeypatch):
     monkeypatch.setattr(leases, "KEPT_S", 0.0)
@@ -298,6 +302,7 @@ async def test_a_silent_link_never_expires_and_is_neither_replica_nor_node(monke
         assert "link-east" in world.role.driver.state.store.nodes
 
 
+@pytest.mark.ci
 @FORMATS
 async def test_only_a_recovery_restores_links_and_it_names_them(in_consuls_format):
     same, recovered, other = Cluster("a", level=7), Cluster("b", level=6), Cluster("c", THEIRS, level=7)

@@ -29,6 +29,7 @@ def shown() -> list[float | None]:
     return [REGISTRY.get_sample_value(f"rostra_secrets_{name}") for name in ("epoch", "waiting_nodes")]
 
 
+@pytest.mark.ci
 async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(keeper, "STUCK_S", 0.0)
     secret, client = await admitted(world, "web"), SecretsClient(world.channel)

@@ -16,6 +16,8 @@ from tests.support.virtual_time import in_virtual_time
 from ..conftest import stop
 from .leader import active, leading, ttl
 
+pytestmark = pytest.mark.ci
+
 
 @in_virtual_time
 async def test_a_silent_instance_expires_and_is_removed_with_its_node() -> None:

@@ -25,6 +25,7 @@ from .leader import active, leading, ttl
 URL = "http://10.0.0.1/health?user=a@b"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("field", "check", "service"),
     [
@@ -116,6 +117,7 @@ async def test_a_retried_deregistration_succeeds_and_is_applied_once(kind: str, 
         assert world.statuses() == ["passing"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("setting", ["max_instances", "max_nodes"])
 @in_virtual_time
 async def test_a_limit_holds_for_concurrent_requests_and_refuses_only_new_entries(setting: str) -> None:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import pytest
+
 from rostra.common.backup.archive import CONSUL, description_in
 
 from ...common.backup.consul_files import NODE, consuls_file
 from ..helpers import load, save
 from .secure_state import FORMATS, THEIRS, Cluster, lived
+
+pytestmark = pytest.mark.ci
 
 
 def lineage(cluster, **more):

@@ -161,6 +161,7 @@ def test_a_lock_lasts_if_the_agent_has_consuls_node_id(node_id: str, holder: str
     assert book.node("n").coordinate is None, "gossip measures it"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("longest_s", "delay_s"), [(1, 15), (40, 40), (3600, 60)])
 def test_free_locks_and_deleted_keys_are_delayed_on_every_server(longest_s: int, delay_s: int) -> None:
     keys = [

@@ -71,6 +71,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("change", CHANGES)
 async def test_the_verdict_warns_from_a_change_until_the_newest_file_has_it(server, change):
     await CHANGES[change](server)
@@ -87,6 +88,7 @@ async def test_a_report_and_an_ordinary_token_cause_no_backup(server):
     assert (await server.verdict()).state == "passing"
 
 
+@pytest.mark.ci
 async def test_a_server_that_starts_does_not_vouch_for_its_files(server):
     await CHANGES["removal"](server)
     server.restart()
@@ -95,6 +97,7 @@ async def test_a_server_that_starts_does_not_vouch_for_its_files(server):
     assert server.newest() == server.present()
 
 
+@pytest.mark.ci
 async def test_a_change_during_a_save_causes_another(server, monkeypatch):
     verify = schedule._verify
 
@@ -109,6 +112,7 @@ async def test_a_change_during_a_save_causes_another(server, monkeypatch):
     assert (server.newest(), (await server.verdict()).state) == (server.present(), "passing")
 
 
+@pytest.mark.ci
 async def test_the_file_with_a_change_comes_after_that_of_a_server_whose_clock_is_ahead(server):
     ahead = SecureServer(server.world, server.folder.parent)
     ahead.now, ahead.parts = server.now + 600, replace(server.parts, identity=replace(IDENTITY, name="ahead"))
@@ -120,6 +124,7 @@ async def test_the_file_with_a_change_comes_after_that_of_a_server_whose_clock_i
     assert not server.schedule.is_due()
 
 
+@pytest.mark.ci
 async def test_a_burst_pushes_out_no_hourly_backup_and_delays_none(server):
     hourly = await server.after(HOUR)
     for _ in range(10):
@@ -130,6 +135,7 @@ async def test_a_burst_pushes_out_no_hourly_backup_and_delays_none(server):
     assert (first, last > names[-1]) == (hourly[-1], True)
 
 
+@pytest.mark.ci
 async def test_changes_are_collected_for_ten_times_the_duration_of_a_save(server, monkeypatch):
     class Clock:
         """Stands for the module ``time``, and for the pauses of the schedule."""

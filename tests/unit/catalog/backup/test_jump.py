@@ -67,6 +67,7 @@ async def test_a_watcher_from_before_the_jump_is_not_of_another_log():
     assert (book.state.relation(before), book.state.relation(after)) == (Relation.UNKNOWN, Relation.SAME)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("index", "cluster", "jump", "skips"),
     [

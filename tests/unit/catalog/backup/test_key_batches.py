@@ -29,6 +29,7 @@ def with_keys(count: int) -> Book:
     return book
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("applied_index", [0, 100], ids=["new indexes", "kept indexes"])
 def test_both_forms_give_the_same_state_and_the_last_record_of_a_key_counts(applied_index: int) -> None:
     chance = Random(1)
@@ -57,6 +58,7 @@ def test_a_present_key_keeps_its_create_index_and_shares_its_value(step: int) ->
         assert book.key(old.key).value is old.value
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("own_cluster", "ancestors", "common_level", "level"),
     [("cluster", (), 5, 2), ("cluster", ("earlier",), 5, 5), ("another", (), 5, 5), ("another", (), 4, 2)],

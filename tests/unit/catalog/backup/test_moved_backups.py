@@ -9,6 +9,8 @@ import pytest
 
 from .scheduled import HOUR, Server
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.fixture
 def server(near, tmp_path):

@@ -63,6 +63,7 @@ def test_unknown_fields_do_not_reach_the_log() -> None:
     assert [reader.frame_of(record).SerializeToString() for record in reader.read([file])][1] == encoded(service)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("spool_step", [1, 1 << 20])
 async def test_no_batches_are_made_if_they_cannot_be_proposed(monkeypatch: pytest.MonkeyPatch, spool_step: int) -> None:
     monkeypatch.delattr(backup, "to_batch")

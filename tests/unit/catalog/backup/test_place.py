@@ -133,6 +133,7 @@ async def test_a_place_that_is_mounted_late_shows_the_lost_cluster(server):
     assert backup(LOST, 1) in told()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("harm", [lambda file: shutil.rmtree(file.parent), os.unlink, lambda file: os.truncate(file, 10)])
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_a_newest_backup_that_is_gone_is_saved_again(server, harm, restarts):
@@ -174,6 +175,7 @@ async def test_a_server_without_the_right_to_list_saves_only_once_more(server, m
         assert len(await server.after(1)) == 2
 
 
+@pytest.mark.ci
 async def test_a_place_that_hangs_is_failing(server, monkeypatch):
     await server.after(0)
     answers = threading.Event()

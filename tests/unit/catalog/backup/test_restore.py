@@ -26,6 +26,8 @@ from ..core.strategies import COMMANDS, REQUESTS, TOPICS
 from ..helpers import ID_1, ID_2, Book, alive, check, content, load, op, registration, save, service
 from .restoring import file_of, parts_of, restore
 
+pytestmark = pytest.mark.ci
+
 
 def things(state: CatalogState) -> Iterator[Any]:
     """All that the catalog holds, without indexes and times, and without what gossip says."""

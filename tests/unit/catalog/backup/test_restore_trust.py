@@ -36,6 +36,7 @@ def changes(restored: Restored) -> dict[str, str]:
     return {each.description.removeprefix("about ") or each.accessor_id: each.change for each in restored.tokens}
 
 
+@pytest.mark.ci
 @FORMATS
 @pytest.mark.parametrize("has_secrets", [True, False])
 async def test_the_same_cluster_gets_its_data_and_nothing_that_was_revoked(
@@ -91,6 +92,7 @@ async def test_only_ordinary_tokens_are_revived() -> None:
     assert (cluster.rules("of-workers"), changes(restored)["of-workers"]) == ({'operator = "write"'}, "comes")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("revives", [False, True])
 @pytest.mark.parametrize("taking", TAKINGS)
 async def test_a_token_regains_no_right(taking: str, revives: bool) -> None:
@@ -134,6 +136,7 @@ async def test_a_way_to_log_in_that_was_closed_stays_closed_and_is_named() -> No
     assert [each.name for each in restored.findings if not each.is_kept] == ["gone", "rule"]
 
 
+@pytest.mark.ci
 @FORMATS
 async def test_a_cluster_that_has_lost_its_log_gets_the_members_once(in_consuls_format: bool) -> None:
     old = lived("b", replace(OURS, ancestors=("a",)))
@@ -251,6 +254,7 @@ async def test_an_invitation_keeps_its_present_policies_and_regains_no_deleted_o
     assert "newer" in cluster.access.policies
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("in_consuls_format", [False, True])
 @pytest.mark.parametrize("fields", [{"invitation": Invitation(for_edges=True)}, {"membership": Membership(is_edge=True)}])
 async def test_the_marks_of_replicas_return_after_a_loss_and_need_level_6(fields, in_consuls_format):

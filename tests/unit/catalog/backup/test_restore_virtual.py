@@ -98,6 +98,7 @@ async def test_each_part_copies_at_most_one_batch(monkeypatch):
     assert counts == [0, 64, 64, 22, 0]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(10))
 async def test_concurrent_changes_are_kept_also_by_a_server_that_restarts(seed, monkeypatch):
     monkeypatch.setattr(restore_virtual, "BATCH_INSTANCES", 3)

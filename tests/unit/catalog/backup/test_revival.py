@@ -47,6 +47,7 @@ async def test_what_is_named_returns_and_nothing_else(in_consuls_format):
     assert save(load(save(cluster.state))) == save(cluster.state)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("taking", [each for each in TAKINGS if each != "the links are removed"])
 async def test_a_token_has_its_rights_again(taking):
     cluster = Cluster("a")
@@ -88,6 +89,7 @@ async def test_a_binding_rule_needs_its_auth_method():
     assert (cluster.access.auth_methods.keys(), cluster.access.binding_rules.keys()) == (["sso"], ["rule"])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("names", "level", "error", "text"),
     [

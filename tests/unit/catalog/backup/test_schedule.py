@@ -20,6 +20,8 @@ from rostra.errors import NoLeader
 
 from .scheduled import HOUR, KEY, RECIPIENT, Server, damage, restored
 
+pytestmark = pytest.mark.ci
+
 HERITAGE = Heritage("authority", "its key", (), "consul")
 
 

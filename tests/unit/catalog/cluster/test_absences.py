@@ -34,6 +34,7 @@ def test_a_node_that_was_back_has_its_whole_time_again() -> None:
     assert overdue_at(absent=lambda now: now % 20 != 19) is None
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("lost_at", range(20))
 def test_an_election_at_any_moment_does_not_start_the_wait_again(lost_at: int) -> None:
     assert 20 <= overdue_at(has_leader=lambda now: not lost_at <= now < lost_at + 8) <= 28
@@ -44,6 +45,7 @@ def test_after_a_long_time_without_leader_the_node_has_ten_seconds() -> None:
     assert overdue_at(has_leader=lambda now: now > 300) == 310
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("lost_at", range(20))
 def test_a_gossip_that_was_away_has_ten_seconds_to_find_the_node(lost_at: int) -> None:
     back_at = lost_at + 100

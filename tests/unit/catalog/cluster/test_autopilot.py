@@ -194,6 +194,7 @@ def settle(members: list[RaftMember], running: str | None) -> list[tuple[str, bo
     raise AssertionError(f"the changes do not end: {stores}")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("voter", [True, False])
 @pytest.mark.parametrize("learners", ["b", "bd", "bdf"])
 @pytest.mark.parametrize("running", "abcg")

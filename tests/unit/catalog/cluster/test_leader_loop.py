@@ -13,6 +13,8 @@ from ..conftest import World
 from ..helpers import ID_1, ID_2, ID_3, member, registration, service
 from .reconciled import a_server, book, health
 
+pytestmark = pytest.mark.ci
+
 
 async def test_a_member_that_joins_gets_its_node_health_and_service(near: World, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "rostra.catalog")

@@ -39,6 +39,7 @@ async def is_listed_as_failed(world: World, name: str) -> None:
     await world.until(lambda: name in world.role.members.members and world.role.members.members[name].status is MemberStatus.FAILED)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("settled", [True, False])
 async def test_a_node_that_gossip_does_not_know_is_sought_then_critical_and_passing_when_it_returns(near: World, *, settled: bool) -> None:
     near.gossip.restart(a_server(), settled=settled)
@@ -69,6 +70,7 @@ async def test_a_node_that_rejoins_in_time_is_never_critical(near: World, monkey
     assert book(near).check("c", "serfHealth").modify_index == index
 
 
+@pytest.mark.ci
 async def test_a_node_and_its_member_may_differ_in_the_case_of_their_names(near: World) -> None:
     near.gossip.change(member("Web"))
     await dead(near, "wEB")
@@ -77,6 +79,7 @@ async def test_a_node_and_its_member_may_differ_in_the_case_of_their_names(near:
     assert (near.gossip.sought, set(near.gossip.members)) == ({"d"}, {"Web", "d"})
 
 
+@pytest.mark.ci
 async def test_a_follower_counts_too_and_acts_when_it_leads(near: World) -> None:
     near.gossip.restart(settled=False)
     await dead(near)
@@ -86,6 +89,7 @@ async def test_a_follower_counts_too_and_acts_when_it_leads(near: World) -> None
     await near.until(lambda: health(near, "c") is CRITICAL)
 
 
+@pytest.mark.ci
 async def test_a_critical_node_is_listed_but_not_sought(near: World) -> None:
     """It may come from the backup of another cluster."""
     await near.client.register(registration("c", node_id=ID_1, checks=(check("serfHealth", CRITICAL),)))
@@ -93,6 +97,7 @@ async def test_a_critical_node_is_listed_but_not_sought(near: World) -> None:
     assert not near.gossip.sought
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("how", ["force-leave", "prune or reap"])
 async def test_a_listed_node_can_be_removed_on_a_server_that_never_settles(near: World, how: str) -> None:
     near.gossip.restart(settled=False)
@@ -115,6 +120,7 @@ async def test_an_external_node_with_the_name_of_a_failed_member_gets_no_serf_he
     assert health(near, "c") is None
 
 
+@pytest.mark.ci
 async def test_a_node_that_returns_with_another_id_gets_its_name_when_the_old_one_is_overdue(near: World) -> None:
     await dead(near)
     await near.role.writes.write(session(ID_3, "c", node_checks=("serfHealth",)))
@@ -124,6 +130,7 @@ async def test_a_node_that_returns_with_another_id_gets_its_name_when_the_old_on
     assert not near.role.driver.state.store.sessions
 
 
+@pytest.mark.ci
 async def test_nodes_that_left_but_may_not_be_removed_are_critical(near: World) -> None:
     ids = {"a": ID_1, "b": ID_2}
     for name, node_id in ids.items():
@@ -158,6 +165,7 @@ def three_servers(world: World, *more: str) -> Servers:
     return Servers(world, *"abc", *more)
 
 
+@pytest.mark.ci
 async def test_a_server_that_neither_gossip_nor_the_catalog_knows_is_removed_from_raft(near: World) -> None:
     servers = three_servers(near, "gone")
     servers.lost.add("gone")
@@ -165,6 +173,7 @@ async def test_a_server_that_neither_gossip_nor_the_catalog_knows_is_removed_fro
     await near.until(lambda: servers.names == ["a", "b", "c"])
 
 
+@pytest.mark.ci
 async def test_autopilot_and_its_metrics_claim_nothing_without_gossip_or_leadership(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
     def metrics() -> tuple[float, ...]:
         return tuple(REGISTRY.get_sample_value(f"consul_autopilot_{name}") for name in ("healthy", "failure_tolerance"))

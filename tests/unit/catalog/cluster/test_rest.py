@@ -18,6 +18,8 @@ from ..conftest import World, stop
 from ..helpers import alive, check, member, op, registration, service, session
 from .reconciled import book, health
 
+pytestmark = pytest.mark.ci
+
 
 @asynccontextmanager
 async def resting_server(size, *, leads=True):
@@ -46,7 +48,6 @@ async def resting_server(size, *, leads=True):
 
 @pytest.mark.parametrize("leads", [True, False])
 @in_virtual_time
-@pytest.mark.ci
 async def test_work_at_rest_does_not_grow_with_the_catalog(*, leads):
     async def lines(size):
         async with resting_server(size, leads=leads):

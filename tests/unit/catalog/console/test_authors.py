@@ -44,6 +44,7 @@ async def in_transaction(world: World, command: object) -> object:
     return await world.keys.transact(Transaction((command,)))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("write", [on_stream, in_process, in_transaction])
 async def test_a_change_names_its_token_on_every_way(world: World, write: Callable[[World, object], Awaitable[object]]) -> None:
     described = replace(world.role.driver.state.store.access.tokens.get(TOKEN), description="deploys " * 30)
@@ -55,6 +56,7 @@ async def test_a_change_names_its_token_on_every_way(world: World, write: Callab
     assert MANAGEMENT not in str(answer)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("write", [on_stream, in_process])
 async def test_an_agent_is_named_with_the_token_that_it_used(world: World, write: Callable[[World, object], Awaitable[object]]) -> None:
     IS_SYNC.set(True)
@@ -77,6 +79,7 @@ async def test_only_a_token_with_acl_read_learns_authors(world: World) -> None:
     assert (await changes(world, "new", auditor)).rows[0].by.removed
 
 
+@pytest.mark.ci
 async def test_what_was_not_recorded_is_unknown(world: World) -> None:
     assert (await changes(world, "app/x")).rows[0].by.kind == common_pb2.AUTHOR_KIND_UNKNOWN
     assert (await changes(world, "joined")).rows[0].by.kind == common_pb2.AUTHOR_KIND_LEADER

@@ -113,6 +113,7 @@ async def test_the_overview_has_the_problems(world: World) -> None:
     assert (answer.problem_count, answer.services.passing, answer.services.critical, answer.nodes.passing) == (1, 1, 1, 2)
 
 
+@pytest.mark.ci
 async def test_a_change_is_in_the_list_in_the_overview_and_in_the_history(world: World) -> None:
     console, everything = world.console, console_pb2.ListChangesRequest()
     await world.client.register(instance(1))
@@ -132,6 +133,7 @@ async def test_a_change_is_in_the_list_in_the_overview_and_in_the_history(world:
     assert len((await console.get_overview()).changes) == console_servicer.LATEST_CHANGES
 
 
+@pytest.mark.ci
 async def test_what_would_be_left_without_a_node(world: World) -> None:
     for registration in (instance(1), instance(2), instance(1, name="only"), instance(1, CRITICAL, name="half"), instance(2, name="half")):
         await world.client.register(registration)

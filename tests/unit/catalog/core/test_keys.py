@@ -144,6 +144,7 @@ def end_in_a_group(book: Book) -> None:
     book.ok(CommandGroup((Deregistration("a", check_id="c"),)))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "end", [end_by_destroy, end_by_critical_check, end_by_removed_check, end_by_removed_service, end_by_removed_node, end_in_a_group]
 )

@@ -73,6 +73,7 @@ def new_names(pool, released):
     return found
 
 
+@pytest.mark.ci
 def test_each_new_field_has_a_level_above_the_released_one_or_a_reason(released_files, released_level):
     new = new_names(command_pb2.DESCRIPTOR.pool, pool_of(released_files))
     unguarded = {name for name in new if LEVELS.get(name, 1) <= released_level}

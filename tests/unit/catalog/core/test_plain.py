@@ -28,6 +28,7 @@ def test_what_stands_around_an_address_is_taken_off(text: str, plain: tuple[str,
     assert plain_address(plain[0]) == (plain[0], 0)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "text",
     [

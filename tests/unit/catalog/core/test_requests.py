@@ -15,6 +15,8 @@ from tests.support.virtual_time import pending_for, skip, stopped_clock
 from ..conftest import World
 from ..helpers import ID_1, check, registration, service
 
+pytestmark = pytest.mark.ci
+
 STALE = ReadOptions(Consistency.STALE)
 
 

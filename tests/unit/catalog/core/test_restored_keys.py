@@ -88,6 +88,7 @@ def test_every_catalog_refuses_keys_in_a_part_for_old_servers(backup) -> None:
     assert isinstance(book.refusal(replace(part, has_coordinates=False)), Conflict)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("record", "why"),
     [

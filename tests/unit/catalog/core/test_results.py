@@ -19,6 +19,7 @@ def remembered(result):
     return results.get(b"id").transaction
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("others", [0, 7, 8, 9, 40])
 @pytest.mark.parametrize("has_failed", [False, True])
 def test_a_result_is_remembered_exactly_if_its_encoding_is_within_the_limit(others, has_failed):

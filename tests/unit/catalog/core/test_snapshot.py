@@ -26,6 +26,8 @@ from .strategies import (
     TOPICS,
 )
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.mark.small_tables
 @given(REQUESTS, st.data())

@@ -60,6 +60,7 @@ async def report(world: World, found: MaintenanceOrder, refusal: str = "", node:
         await MaintenanceClient(world.channel).report(node, found.id, refusal)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("rules", "service"), [(NODE_WRITE, ""), (WEB_WRITE, "web")])
 async def test_an_order_needs_only_the_right_that_it_needs_on_the_node(world: World, rules: str, service: str) -> None:
     asked = order(world, await token(world, rules), "N1", service)
@@ -71,6 +72,7 @@ async def test_an_order_needs_only_the_right_that_it_needs_on_the_node(world: Wo
     await asked
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("rules", "node", "service_id", "error"),
     [
@@ -96,6 +98,7 @@ async def test_a_refused_order_is_not_announced(world: World, rules: str, node: 
     assert not world.gossip.user_events
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("agent", "error", "text"),
     [

@@ -43,6 +43,7 @@ async def test_sorted_needs_a_visible_origin_with_a_coordinate(world, monkeypatc
     assert (len(entries(response)), response.sorted) == (1, False)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("name", "fields"), LISTS)
 async def test_pages_by_distance_are_refused_before_the_read_blocks(world, name, fields):
     with pytest.raises(aio.AioRpcError, match='"paged" cannot be set with "near"') as refused:

@@ -40,6 +40,7 @@ async def test_operators_remove_a_server_and_hand_over(world: World) -> None:
         await world.client.hand_over_leadership()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("status", "others", "goes"), [(MemberStatus.LEFT, 2, True), (MemberStatus.FAILED, 3, True), (MemberStatus.FAILED, 2, False)]
 )

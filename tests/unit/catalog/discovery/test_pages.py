@@ -87,6 +87,7 @@ async def whole_list(call):
     return parts
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("one_entry_a_page")
 @pytest.mark.parametrize("at_once", [1, 1000])
 async def test_the_pages_are_the_whole_list_and_tell_nothing_of_hidden_entries(world, monkeypatch, at_once):
@@ -168,6 +169,7 @@ async def test_a_whole_list_is_that_of_one_moment(world, monkeypatch, at_once):
     assert list(map(entries, await answers)) == before
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("one_entry_a_page")
 async def test_a_wrong_place_is_refused_by_name(world):
     of_another = (await ask(world, "ListServiceInstances", service="hidden", paged=True)).next
@@ -217,6 +219,7 @@ def test_an_entry_that_no_page_holds_names_the_way_out():
         pages.Page(paged=True).add([], "key", catalog_pb2.Check(output="x" * pages.RAISED_BYTES))
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("one_entry_a_page")
 async def test_a_watch_sends_each_list_in_parts_and_ends_between_them_with_its_token(world):
     secret = await token(world, RULES)
@@ -248,6 +251,7 @@ async def test_a_watch_without_outputs_is_silent_if_only_an_output_changes(world
     full.cancel()
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("one_entry_a_page")
 async def test_the_work_for_a_page_does_not_grow_with_the_list(world, monkeypatch):
     big = [
@@ -280,6 +284,7 @@ async def test_the_work_for_a_page_does_not_grow_with_the_list(world, monkeypatc
     assert [each for each, before, after in zip(big, few, await work(), strict=True) if after > before + 700] == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("name", "fields"),
     [

@@ -161,6 +161,7 @@ def with_definition() -> catalog_pb2.Registration:
     return message
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("asked", "more", "field"),
     [
@@ -208,6 +209,7 @@ async def test_it_needs_the_rights_of_a_registration(tmp_path: Path) -> None:
         await stop(world.task)
 
 
+@pytest.mark.ci
 async def test_without_a_leader_the_program_hears_it(ready: World) -> None:
     one = Program(ready)
     await one.say(program(), grace_ms=3000)

@@ -65,6 +65,7 @@ def random_change(rng):
     return rng.choices(changes, (10, 3, 2, 1, 1))[0]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("seed", "at_once"), [(1, 1), (2, 1000)])
 async def test_cached_pages_equal_those_of_the_store_under_random_changes(world, monkeypatch, seed, at_once):
     monkeypatch.setattr(topic_walks, "AT_ONCE", at_once)
@@ -115,6 +116,7 @@ def test_a_fragment_is_what_protobuf_encodes(length):
     assert fragment_of(check_to_proto(check)) == fragment_in_entry(encode_entry(Entry("é" * length, length**3, check))) == expected
 
 
+@pytest.mark.ci
 async def test_a_repeated_read_after_a_change_does_no_work_for_each_record(world):
     await offer_many(world, range(640))
     limited = await token(world, RULES)

@@ -19,6 +19,8 @@ from rostra.common.rpc import time_slices
 from ..conftest import World
 from ..helpers import Book, save
 
+pytestmark = pytest.mark.ci
+
 NODES = 1000
 FIRST = RestorePart(b"r" * 16, 0, packed(b""), last=False)
 

@@ -66,6 +66,7 @@ async def test_a_place_that_is_gone_from_the_log_is_made_up_by_a_snapshot(world:
     assert sorted(node.name for node in world.role.driver.state.store.nodes) == ["a", "b", "c", "old"]
 
 
+@pytest.mark.ci
 async def test_a_snapshot_is_handed_over_when_it_is_wanted(world: World) -> None:
     for number in range(300):
         world.consensus.do(registration(f"n{number}", service=service()), bytes([number % 256, number // 256]))
@@ -75,6 +76,7 @@ async def test_a_snapshot_is_handed_over_when_it_is_wanted(world: World) -> None
     assert world.consensus.handed_over == save(world.role.driver.state)
 
 
+@pytest.mark.ci
 async def test_the_state_machine_counts_under_consuls_names(near: World) -> None:
     def value(name: str) -> float:
         return REGISTRY.get_sample_value(f"consul_raft_{name}") or 0.0

@@ -77,6 +77,7 @@ def test_an_id_stays_with_the_node_that_gossip_shows_alive_unless_it_is_the_same
             assert verdict(holding(status), members, command, sender) == expected
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", ["first", "FIRST"])
 @pytest.mark.parametrize("is_sync", [True, False])
 @pytest.mark.parametrize(

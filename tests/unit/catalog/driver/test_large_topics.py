@@ -105,6 +105,7 @@ async def test_a_watcher_that_is_up_to_date_resumes_after_the_loading():
     assert {(send.subscription, type(send)) for send in await loaded(server)} == {(1, SendResumed), (2, SendPart)}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("topic", [NODES, WEB, ANY_CHECKS, SESSIONS_TOPIC])
 async def test_no_turn_of_the_loading_grows_with_the_topic(topic):
     longest = []
@@ -119,6 +120,7 @@ async def test_no_turn_of_the_loading_grows_with_the_topic(topic):
     assert longest[1] < 3 * longest[0]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("caller", CALLERS[:2])
 @pytest.mark.parametrize("topic", TOPICS[:-1])
 def test_the_estimate_of_a_view_is_near_its_weight(topic, caller):

@@ -72,6 +72,7 @@ async def test_a_log_that_stays_dated_ahead_is_a_trouble_until_it_is_corrected()
             assert not troubles.present()
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_the_log_shows_the_end_of_a_lock_delay_so_that_a_restart_does_not_repeat_it() -> None:
     async with leading() as world:

@@ -19,6 +19,8 @@ from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..helpers import registration
 
+pytestmark = pytest.mark.ci
+
 LATER_NS = 10**12
 
 

@@ -49,6 +49,7 @@ TOPICS = (
 )
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(4))
 def test_each_token_has_exactly_what_it_may_see_whoever_shares_with_it(seed: int) -> None:
     rng, server = random.Random(seed), Server()

@@ -171,6 +171,7 @@ def test_a_backup_with_a_number_that_could_overflow_is_refused() -> None:
         parts_of(file_of(book.state))
 
 
+@pytest.mark.ci
 def test_a_large_removal_joins_the_versions_that_are_there() -> None:
     book, keys = enabled(), [b"c/%04d" % number for number in range(1100)]
     for key in keys:
@@ -226,6 +227,7 @@ def random_command(rng: random.Random) -> Any:
     return operation() if rng.random() < 0.6 else Transaction(tuple(operation() for _ in range(rng.randrange(1, 6))))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(6))
 def test_whatever_is_dropped_an_answer_is_true_and_servers_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_history, "MAX_BYTES", limit := (3000, 8000, 10**6)[seed % 3])
@@ -298,6 +300,7 @@ async def test_a_token_sees_and_purges_only_its_keys(tmp_path: Path) -> None:
         await stop(world.task)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "command",
     [HistoryChange(DISABLE, b"c/"), op("delete-tree", b""), Transaction(tuple(op("delete-tree", b"c/%d/" % each) for each in range(4)))],

@@ -78,6 +78,7 @@ async def test_lists_have_the_keys_of_the_prefix_in_order(world: World) -> None:
     assert (await listed(world, b"nothing"))[1] == []
 
 
+@pytest.mark.ci
 async def test_large_answers_come_in_parts(world: World) -> None:
     values = {f"k{number}".encode(): bytes([number]) * 500_000 for number in range(8)}
     for key, value in values.items():
@@ -113,6 +114,7 @@ async def test_an_answer_with_several_keys_is_bounded(near: World) -> None:
     assert len((await near.keys.get([b"%d" % number for number in range(8)])).results) == 4
 
 
+@pytest.mark.ci
 async def test_without_a_leader_only_stale_reads_answer(near: World) -> None:
     await near.keys.write(put(b"k"))
     near.consensus.lead(0)

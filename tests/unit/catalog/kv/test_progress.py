@@ -19,6 +19,8 @@ from tests.support.virtual_time import skip
 from ..conftest import World, stop
 from ..guarded import MANAGEMENT, settings, start, token
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.fixture
 async def world(tmp_path: Path) -> AsyncIterator[World]:

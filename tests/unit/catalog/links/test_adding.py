@@ -155,6 +155,7 @@ async def test_bad_input_is_refused_before_the_provider_is_asked(reader, provide
     assert (provider.requests, await reader.list()) == ([], [])
 
 
+@pytest.mark.ci
 async def test_at_the_limit_a_link_can_only_be_replaced(reader, provider) -> None:
     for name in ("a", "b", "a"):
         await reader.add(provider.invite().text, name)
@@ -179,6 +180,7 @@ async def test_an_old_server_leaves_the_invitation_unused_and_a_refusal_writes_n
     assert provider.uses == 0
 
 
+@pytest.mark.ci
 async def test_a_failure_after_the_admission_says_that_the_invitation_may_be_spent(reader, provider) -> None:
     for provider.changes in ({"member": "s1"}, {"authority": "nonsense"}):
         with pytest.raises(Conflict, match="may be spent"):
@@ -204,6 +206,7 @@ async def test_another_cluster_cannot_replace_a_link_even_by_relaying_the_check(
         assert other.requests == []
 
 
+@pytest.mark.ci
 async def test_a_report_follows_six_ca_changes_and_then_distrusts_the_first_ca(provider) -> None:
     link, first, session = await redeem(provider), provider.secrets, LinkDialler().session(lambda: None)
     await session.report(link, is_quiet=True)

@@ -220,6 +220,7 @@ async def test_no_secret_reaches_the_provider_through_any_method(linked: Linked)
     assert secret.encode() in linked.arrived, "the recording shows a leak"
 
 
+@pytest.mark.ci
 async def test_only_a_token_of_the_reader_that_reads_everything_may_use_the_link(linked: Linked) -> None:
     for rules, missing in ((READS_WEB, "service:read"), (READS_ALL + ' node "x" { policy = "deny" }', "node:read")):
         assert missing in str(await error_of(services(linked.channel, await guarded.token(linked.reader, rules))))
@@ -243,6 +244,7 @@ async def test_a_refused_token_fails_only_its_own_request_on_a_stream(linked: Li
     assert (await next_of(call, "kept")).changed_index
 
 
+@pytest.mark.ci
 async def test_an_unknown_token_does_not_block_a_stream_without_a_leader(linked: Linked, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_filter, "CATCH_UP_S", 0.01)
     monkeypatch.setattr(linked.reader.role.access, "_catch_up", asyncio.Event().wait)
@@ -251,6 +253,7 @@ async def test_an_unknown_token_does_not_block_a_stream_without_a_leader(linked:
     assert (await next_of(call, "snapshot")).subscription == 2
 
 
+@pytest.mark.ci
 async def test_open_calls_end_when_their_token_loses_the_permission(linked: Linked) -> None:
     secret = await guarded.token(linked.reader, READS_ALL)
     blocking = asyncio.ensure_future(services(linked.channel, secret, options=BLOCKING))
@@ -270,6 +273,7 @@ async def test_open_calls_end_when_their_token_loses_the_permission(linked: Link
     await linked.provider.until(lambda: open_calls() is None)
 
 
+@pytest.mark.ci
 async def test_a_stream_ends_when_a_watched_token_gains_the_permission(linked: Linked) -> None:
     secret = await guarded.token(linked.reader, READS_WEB)
     stream = await watch(linked.channel, watch_token(1, secret))
@@ -278,6 +282,7 @@ async def test_a_stream_ends_when_a_watched_token_gains_the_permission(linked: L
     assert isinstance(await error_of(next_of(stream, "delta")), NotReady)
 
 
+@pytest.mark.ci
 async def test_a_call_ends_when_its_token_expires(linked: Linked) -> None:
     policy = (await guarded.token(linked.reader, READS_ALL)).replace("f", "d")
     expires_ns = time.time_ns() + 3600 * 10**9
@@ -290,6 +295,7 @@ async def test_a_call_ends_when_its_token_expires(linked: Linked) -> None:
     assert isinstance(await error_of(blocking), UnknownToken)
 
 
+@pytest.mark.ci
 async def test_a_closed_channel_fails_its_streams_instead_of_ending_them(linked: Linked) -> None:
     with acting_for(MANAGEMENT):
         instances = CatalogServiceStub(linked.channel).WatchServiceInstances(WatchServiceInstancesRequest(service="web"))
@@ -300,6 +306,7 @@ async def test_a_closed_channel_fails_its_streams_instead_of_ending_them(linked:
         assert isinstance(await error_of(call), Unavailable)
 
 
+@pytest.mark.ci
 async def test_a_refusal_never_comes_between_fragments(linked: Linked, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rostra.catalog.streams.messages.MAX_WHOLE_BYTES", 1)
     monkeypatch.setattr("rostra.catalog.streams.messages.FRAGMENT_BYTES", 1)
@@ -312,6 +319,7 @@ async def test_a_refusal_never_comes_between_fragments(linked: Linked, monkeypat
     assert (await next_of(call, "ended")).subscription == 2
 
 
+@pytest.mark.ci
 async def test_the_provider_ignores_the_tokens_and_the_datacenter_in_a_call(linked: Linked) -> None:
     assert await services(linked.raw, MANAGEMENT, header={"datacenter": "third"}) == ["web"]
     assert await services(linked.raw, MANAGEMENT, header={"datacenter": "third", "traceparent": "long" * 100_000}) == ["web"]
@@ -322,6 +330,7 @@ async def test_the_provider_ignores_the_tokens_and_the_datacenter_in_a_call(link
     assert [entry.key for entry in (await next_of(call, "snapshot")).entries] == ["web"]
 
 
+@pytest.mark.ci
 async def test_the_provider_refuses_other_topics(linked: Linked) -> None:
     for kind in {*pb.TopicKind.values(), 99} - LINK_TOPICS:
         call = await watch(linked.raw, subscribe(1, MANAGEMENT, kind))
@@ -336,6 +345,7 @@ async def test_the_provider_refuses_malformed_requests(linked: Linked) -> None:
     assert isinstance(await error_of(next_of(call, "tokens")), BadRequest)
 
 
+@pytest.mark.ci
 async def test_a_query_runs_without_its_token_and_failover(linked: Linked, monkeypatch: pytest.MonkeyPatch) -> None:
     async def with_third() -> list[Datacenter]:
         return [Datacenter("dc1"), Datacenter("third")]
@@ -351,6 +361,7 @@ async def test_a_query_runs_without_its_token_and_failover(linked: Linked, monke
         assert (len(response.instances), response.failovers) == (0, 0)
 
 
+@pytest.mark.ci
 async def test_the_provider_limits_the_open_calls_of_a_link(linked: Linked) -> None:
     calls = [await watch(linked.raw) for _ in range(MAX_CALLS)]
     assert open_calls() == MAX_CALLS
@@ -370,6 +381,7 @@ async def test_a_link_that_was_admitted_again_cannot_use_its_old_key(linked):
     assert "revoked" in str(await error_of(services(linked.channel, MANAGEMENT)))
 
 
+@pytest.mark.ci
 async def test_a_revocation_is_not_reported_as_an_unknown_token(linked: Linked) -> None:
     blocking = asyncio.ensure_future(services(linked.channel, MANAGEMENT, options=BLOCKING))
     await linked.provider.until(lambda: open_calls() == 1)
@@ -380,12 +392,14 @@ async def test_a_revocation_is_not_reported_as_an_unknown_token(linked: Linked) 
         assert "revoked" in str(await error_of(call))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("side", ["reader", "provider"])
 async def test_a_cluster_that_allows_by_default_refuses_calls(linked: Linked, side: str) -> None:
     getattr(linked, side).role.access._denies_by_default = False
     assert "default_policy" in str(await error_of(services(linked.channel, MANAGEMENT)))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("size", "count"), [(1 << 20, 70), (0, 5000)])
 async def test_a_message_with_too_many_fragments_ends_the_stream(size: int, count: int) -> None:
     fragment = pb.WatchResponse(fragment=pb.WatchFragment(data=bytes(size), more=True))

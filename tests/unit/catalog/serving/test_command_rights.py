@@ -196,6 +196,7 @@ OTHER_VALUES = {
 }
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("field", OTHER_VALUES)
 def test_the_right_on_a_node_covers_nothing_else_of_a_check_of_a_service(store, way, field):

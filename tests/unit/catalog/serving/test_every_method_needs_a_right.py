@@ -47,6 +47,8 @@ from ..guarded import MANAGEMENT, SESSION, settings, start
 from ..helpers import op
 from .method_requests import REQUESTS
 
+pytestmark = pytest.mark.ci
+
 SERVICES = {
     "CatalogService": (catalog_pb2, catalog_pb2_grpc.CatalogServiceStub),
     "KeyValueService": (keys_pb2, keys_pb2_grpc.KeyValueServiceStub),

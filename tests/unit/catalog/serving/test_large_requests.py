@@ -75,6 +75,7 @@ def test_the_parts_of_a_transaction_are_its_result_at_the_time_of_the_call() -> 
     assert list(read_transaction_in_parts(book.state, failing)) == [read_transaction(book.state, failing)]
 
 
+@pytest.mark.ci
 async def test_a_transaction_is_streamed_only_if_it_reads(world: World) -> None:
     for number in range(12):
         await world.keys.write(op("set", b"t/%d" % number, bytes(500_000)))

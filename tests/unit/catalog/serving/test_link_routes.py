@@ -28,6 +28,8 @@ from tests.support.waiting import until
 
 from ..two_datacenters import OTHER, two_datacenters
 
+pytestmark = pytest.mark.ci
+
 WATCH = "/rostra.v1.CatalogStreamService/Watch"
 
 

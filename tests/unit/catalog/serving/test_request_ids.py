@@ -31,6 +31,8 @@ from ..guarded import MANAGEMENT, QUERY, SESSION, in_process, on_stream, setting
 from ..helpers import ID_1, ID_2, Book, load, op, save, service
 from .audited_commands import TOUCHED
 
+pytestmark = pytest.mark.ci
+
 R = b"r" * 16
 AS_RELEASED = str(uuid.uuid5(uuid.NAMESPACE_OID, R.hex()))
 """The ID that version 0.2.0 gives to a record that request R makes."""

@@ -104,6 +104,7 @@ async def test_keys_with_tokens_of_their_own_are_judged_by_these_and_not_by_that
         await world.keys.find(keys, Consistency.DEFAULT, [app])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_near", [False, True])
 async def test_a_short_list_is_only_for_a_token_that_may_see_all_of_it(
     world: World, monkeypatch: pytest.MonkeyPatch, is_near: bool
@@ -164,6 +165,7 @@ async def listed(world: World, prefix: bytes = b"", **more) -> list[bytes]:
     return [record.key async for part in (await world.keys.list(prefix, **more)).parts for record in part]
 
 
+@pytest.mark.ci
 async def test_lists_of_keys_leave_out_what_is_hidden(world: World) -> None:
     for key in (b"a/hidden", "app/größe".encode(), b"app/y/1", b"app/y/2", b"z"):
         await world.role.writes.write(op("set", key))
@@ -286,6 +288,7 @@ ACCOUNT = "eyJhbGciOiJSUzI1NiJ9.e30.eA"
 KUBERNETES = json.dumps({"Host": "https://k", "CACert": CERTIFICATE, "ServiceAccountJWT": ACCOUNT})
 
 
+@pytest.mark.ci
 async def test_refusals_and_tokens_are_counted(world: World) -> None:
     labels = {"service": "rostra.v1.KeyValueService", "method": "GetKeys"}
     before = REGISTRY.get_sample_value("rostra_access_refused_total", labels) or 0.0

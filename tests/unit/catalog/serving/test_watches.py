@@ -23,6 +23,8 @@ from ..conftest import World, stop
 from ..guarded import MANAGEMENT, settings, start, token
 from .callers import change_rules, delete_token, watch
 
+pytestmark = pytest.mark.ci
+
 WEB = 'service "web" { policy = "read" } '
 
 

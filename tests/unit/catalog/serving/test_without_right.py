@@ -120,6 +120,7 @@ ALL = [
 READS_ALL = " ".join(f'{each}_prefix "" {{ policy = "read" }}' for each in ("key", "node", "query", "service", "session"))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("rules", ["", READS_ALL])
 async def test_no_command_reaches_the_log_without_a_right_to_write(world: World, write, rules: str) -> None:
     assert {type(command) for command in ALL} == {row.type for row in COMMANDS}, "add the new type, also for a record that is missing"
@@ -139,6 +140,7 @@ async def test_the_answers_are_those_that_the_log_would_give(world: World, write
         assert anonymous[0] is kind
 
 
+@pytest.mark.ci
 async def test_a_transaction_that_only_reads_still_fails(world: World, write) -> None:
     with acting_for(await token(world, READS_ALL)), pytest.raises(Conflict, match='rolled back: key "none" doesn'):
         await write(Transaction((op("get", b"none"),)))
@@ -181,6 +183,7 @@ async def told(work) -> tuple[type | None, str]:
     return None, ""
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("node", [("n1", ""), ("N1", ""), ("given", ID_2)])
 async def test_the_answers_are_the_same_with_and_without_the_hidden_records(world: World, write, node: tuple[str, str]) -> None:
     async def answers() -> list:
@@ -195,6 +198,7 @@ async def test_the_answers_are_the_same_with_and_without_the_hidden_records(worl
     assert await answers() == with_records
 
 
+@pytest.mark.ci
 async def test_a_hidden_read_does_not_decide_about_a_transaction_that_writes(world: World, write) -> None:
     reads = (op("get", b"none"), NodeOperation(CatalogVerb.GET, Node("none", "")))
     with acting_for(await token(world, 'key "own" { policy = "write" }')):
@@ -203,6 +207,7 @@ async def test_a_hidden_read_does_not_decide_about_a_transaction_that_writes(wor
     assert [error.operation for error in result.errors] == [2]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("command", "name"),
     [

@@ -20,6 +20,8 @@ from tests.support.virtual_time import skip, stopped_clock
 from ..conftest import World
 from ..helpers import alive, registration
 
+pytestmark = pytest.mark.ci
+
 
 async def pass_time(seconds: float) -> None:
     for _ in range(round(seconds * 2)):

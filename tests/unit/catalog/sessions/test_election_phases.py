@@ -14,6 +14,8 @@ from rostra.common.model.sessions import Session
 from rostra.errors import Conflict, NoLeader, NotFound
 from tests.unit.client.virtual_agent import OUTAGES, WAY_S, Outage, now, sweep
 
+pytestmark = pytest.mark.ci
+
 TTL_S, HOLD_S = 15, 7
 
 

@@ -86,6 +86,7 @@ async def test_a_repeated_creation_has_the_session_of_the_first(ready: World) ->
     assert await ids(ready) == [first[0]]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("ttl", "text"),
     [
@@ -123,6 +124,7 @@ async def pass_time(seconds: float) -> None:
         await skip(0.5)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("cause", "outage_s", "ends_within_s"),
     [("the process stands still", 4, 3), ("the process stands still", 60, 21), ("the state is not fresh", 6, 21)],
@@ -148,6 +150,7 @@ async def test_a_time_in_which_the_leader_could_not_renew_does_not_count(
     assert await ids(near) == []
 
 
+@pytest.mark.ci
 async def test_a_renewal_saves_a_session_whose_end_the_log_has_refused(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: object, **__: object) -> None:
         raise Busy("the disk is full")
@@ -223,6 +226,7 @@ def in_session(**more: Any) -> Any:
     return sessions_pb2.Session(node="a", ttl=TTL, **more)
 
 
+@pytest.mark.ci
 async def test_one_candidate_leads_and_the_next_follows_when_it_leaves(ready: World) -> None:
     one, two = Candidacy(ready, b"one", session=in_session(lock_delay_ns=10**10)), Candidacy(ready, b"two", session=in_session())
     await one.start()

@@ -10,6 +10,7 @@ import pytest
 from rostra.common.model.plain import canonical_address
 
 
+@pytest.mark.ci
 def test_every_way_to_omit_zeros_gives_the_canonical_address():
     for groups in product(("0", "a0"), repeat=8):
         address = IPv6Address(":".join(groups))

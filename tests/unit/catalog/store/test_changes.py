@@ -137,6 +137,7 @@ def test_keys_show_their_name_and_lock_and_never_their_value() -> None:
     assert b"value" not in changes(book).SerializeToString()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("request_", "ids"),
     [

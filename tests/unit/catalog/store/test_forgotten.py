@@ -20,6 +20,8 @@ from tests.support.virtual_time import run
 
 from ..helpers import Book, content, load, op, registration, save, service
 
+pytestmark = pytest.mark.ci
+
 QUIET = (keys_topic(b"config/app/"), key_topic(b"config/app/old"), key_topic(b"none"), Topic(TopicKind.SERVICE, "db"))
 ALIGN = CommandGroup((), aligns_indexes=True)
 SAVE_AGAIN = """
@@ -75,7 +77,6 @@ def test_a_prefix_with_keys_is_spared_among_random_names(monkeypatch):
     assert indexes(book)[0] == 3
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(3))
 def test_an_index_hides_no_change_never_falls_and_is_the_same_in_views_and_after_a_snapshot(seed):
     rng, book, other = random.Random(seed), Book(), Book()
@@ -126,7 +127,6 @@ async def look_after(follower, books):
         await asyncio.wait_for(LogTimeKeeper(driver, leadership, SimpleNamespace(write=write), lambda: None).run(), 5)
 
 
-@pytest.mark.ci
 def test_servers_agree_again_after_one_has_loaded_a_snapshot_of_the_release():
     book, topics = configured(), (*QUIET, key_topic(b"jobs/1"), Topic(TopicKind.NODE, "n1"), SERVICES_WITH_INSTANCES)
     churn(book, range(40))

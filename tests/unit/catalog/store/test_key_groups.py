@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from rostra.catalog.store.key_groups import MAX_TUPLE, KeyGroups
+
+pytestmark = pytest.mark.ci
 
 
 def test_groups_have_their_keys_in_order_at_every_size():

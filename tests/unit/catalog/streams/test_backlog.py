@@ -68,6 +68,7 @@ async def turns() -> None:
         await asyncio.sleep(0)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("request_of", "most"),
     [

@@ -74,6 +74,7 @@ def test_answers_with_and_without_a_view_are_the_same(place: str, stored: list[R
     run(compare())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("place", PLACES)
 @in_virtual_time
 async def test_a_name_gets_a_view_only_when_it_comes_again(place: str) -> None:
@@ -86,6 +87,7 @@ async def test_a_name_gets_a_view_only_when_it_comes_again(place: str) -> None:
         assert (first.index, list(first.entries())) == (later.index, later.entries())
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_the_questions_of_a_turn_share_a_message_and_have_no_task(monkeypatch: pytest.MonkeyPatch) -> None:
     async with catalogs() as both, agent_at(both, "client") as agent:
@@ -127,6 +129,7 @@ async def test_a_question_on_its_way_is_answered_with_the_rights_that_the_token_
         assert result_of(await response) == ("NXDOMAIN",)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("layout", [0, 2**31], ids=["0.4", "later"])
 @in_virtual_time
 async def test_a_client_of_another_version_gets_protobuf(layout: int, monkeypatch: pytest.MonkeyPatch) -> None:

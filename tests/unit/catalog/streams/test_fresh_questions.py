@@ -15,6 +15,8 @@ from tests.support.virtual_time import in_virtual_time
 from .dns_agent import SECRET, WEB, agent_at, catalogs, hide
 from .watching import record_requests
 
+pytestmark = pytest.mark.ci
+
 FRESH = [Consistency.DEFAULT, Consistency.CONSISTENT]
 ON_B = Registration(Node("b", "10.0.0.2"), service=Service("web", "web"))
 

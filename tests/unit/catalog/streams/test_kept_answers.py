@@ -18,6 +18,8 @@ from tests.support.waiting import until
 from .dns_agent import SECRET, WEB, agent_at, catalogs, hide, result_of
 from .watching import record_requests
 
+pytestmark = pytest.mark.ci
+
 ON_A, FAILS = ("NOERROR", "10.0.0.1"), ("SERVFAIL",)
 DB = Topic(TopicKind.SERVICE, "db")
 

@@ -26,6 +26,8 @@ from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..helpers import registration
 
+pytestmark = pytest.mark.ci
+
 POLICY = "11111111-1111-1111-1111-111111111111"
 WEB, MANAGER = "22222222-2222-2222-2222-222222222222", "root"
 RULES = 'node_prefix "" { policy = "read" }\nservice "web" { policy = "write" }'

@@ -34,6 +34,8 @@ from ..helpers import check, op, registration
 from .watching import AddHub
 from .watching import add_hub as add_hub
 
+pytestmark = pytest.mark.ci
+
 WEB = Topic(TopicKind.SERVICE, "web")
 LARGE = bytes(100_000)
 

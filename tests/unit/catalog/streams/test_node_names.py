@@ -19,6 +19,8 @@ from . import dns_agent
 from .dns_agent import PLACES, hide
 from .dns_client import dns_client
 
+pytestmark = pytest.mark.ci
+
 IDLE_S = 8.0
 FLEET = [Registration(Node(f"Host{number}", f"10.1.0.{number}")) for number in range(100)]
 

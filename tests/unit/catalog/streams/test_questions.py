@@ -39,6 +39,8 @@ from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..guarded import MANAGEMENT, settings, start, token
 
+pytestmark = pytest.mark.ci
+
 DEFAULT, STALE = Consistency.DEFAULT, Consistency.STALE
 READS_ALL = " ".join(f'{kind}_prefix "" {{ policy = "read" }}' for kind in ("service", "node", "key"))
 NODE_ID = "5a1c0d52-91d4-4c0f-9d0e-0d9b1a4a2f12"

@@ -21,6 +21,8 @@ from tests.support.virtual_time import in_virtual_time
 from .dns_agent import hide
 from .dns_client import dns_client
 
+pytestmark = pytest.mark.ci
+
 ADDRESS = "10.9.9.9"
 
 

@@ -126,6 +126,7 @@ async def test_a_barrier_comes_after_the_deltas_up_to_its_index(world: World) ->
             assert min(seen.values()) >= last
 
 
+@pytest.mark.ci
 async def test_a_barrier_without_a_leader_is_answered_so(near: World) -> None:
     near.consensus.lead(0)
     async with near.streams.watch() as watch:
@@ -174,6 +175,7 @@ async def test_a_catalog_that_never_caught_up_is_not_ready_for_watchers(near: Wo
             pass
 
 
+@pytest.mark.ci
 async def test_writes_of_a_stream_are_answered_each_with_its_own_result(world: World) -> None:
     async with world.streams.write() as writes:
         commands = [registration("a", node_id=ID_1, checks=alive()), registration("a", node_id=ID_2), registration("")]

@@ -71,6 +71,7 @@ async def states(watch: WatchStream) -> list[TokenStates]:
     return found
 
 
+@pytest.mark.ci
 async def test_tokens_share_their_permissions_and_are_no_topics(world: World, hub: Hub) -> None:
     tokens = await members(world, 5)
     topics = hub.stats()["views"]["topics"]
@@ -80,6 +81,7 @@ async def test_tokens_share_their_permissions_and_are_no_topics(world: World, hu
     assert hub.stats()["views"]["topics"] == topics
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "change",
     [
@@ -104,6 +106,7 @@ async def test_no_barrier_passes_a_change_of_rights(world: World, hub: Hub, chan
     assert not any(world.role.access.caller_now(each.secret_id).allows(Resource.KEY, Level.READ) for each in tokens)
 
 
+@pytest.mark.ci
 async def test_a_new_stream_ends_only_the_rights_that_changed_meanwhile(world: World, hub: Hub) -> None:
     tokens = await members(world, 3)
     found = await rights_of(hub, tokens)
@@ -167,6 +170,7 @@ async def test_a_token_expires_by_the_clock_of_the_server_too(world: World) -> N
                 world.role.access.clock_ns = lambda: end_ns
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("limit", "error"), [("MAX_BATCH", BadRequest), ("MAX_TOKENS", Busy)])
 async def test_too_many_tokens_end_the_stream(world: World, monkeypatch: pytest.MonkeyPatch, limit: str, error: type[Exception]) -> None:
     monkeypatch.setattr(token_watches, limit, 2)

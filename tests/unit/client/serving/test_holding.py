@@ -31,6 +31,7 @@ print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 """
 
 
+@pytest.mark.ci
 def test_a_child_that_the_application_forks_ends_at_sigterm() -> None:
     """It has inherited the handler, but not the thread."""
     done = subprocess.run([sys.executable, "-W", "ignore", "-c", FORK], capture_output=True, text=True, check=True, timeout=30)

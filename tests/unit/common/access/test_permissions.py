@@ -25,6 +25,7 @@ def allowed(granted: Permissions, question: str) -> bool:
     return granted.allows(Resource(resource), Level[level.upper()], name)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("texts", "yes", "no"),
     [
@@ -139,6 +140,7 @@ def test_permissions_that_decide_alike_have_the_same_digest() -> None:
     assert permissions('key "\\ud800" {policy="read"}').digest() != permissions().digest()
 
 
+@pytest.mark.ci
 def test_the_rules_of_a_token_have_a_limit() -> None:
     rules = [Rule(Resource.KEY, str(number), False, READ) for number in range(MAX_RULES)]
     assert Permissions([Policy("p", rules)], datacenter="dc1", default=DENY).allows(Resource.KEY, READ, "7")

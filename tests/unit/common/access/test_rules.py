@@ -127,6 +127,7 @@ def test_an_invalid_policy_is_refused_with_its_place_and_the_beginning_of_consul
     assert caught.value.field == "Rules"
 
 
+@pytest.mark.ci
 def test_length_rules_and_warnings_have_limits() -> None:
     with pytest.raises(BadRequest, match=f"longer than {MAX_LENGTH} characters"):
         read_rules(" " * (MAX_LENGTH + 1))

@@ -37,6 +37,7 @@ def test_what_was_written_is_read_whatever_the_pieces(state: bytes, written: int
     assert read(write(state, written), taken) == state
 
 
+@pytest.mark.ci
 def test_a_large_state_takes_several_members() -> None:
     state = random.Random(1).randbytes(2 * MEMBER_BYTES + 17)
     assert read(write(state), 100_000) == state
@@ -120,6 +121,7 @@ def test_no_damage_goes_unseen(data: st.DataObject) -> None:
     assert state == random.Random(2).randbytes(2000)
 
 
+@pytest.mark.ci
 def test_a_file_that_expands_without_end_costs_no_memory() -> None:
     reader = ArchiveReader()
     bomb = gzip.compress(bytes(64 << 20))

@@ -30,6 +30,7 @@ def place(tmp_path, monkeypatch):
     return Place(tmp_path)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", ["after.snap.age", "after.snap-dc1.age", "after.tgz", "nightly-20200101T000000Z.snap"])
 def test_the_newest_backup_counts_however_it_was_saved(place, name):
     place.save(A, 10, 0)
@@ -170,6 +171,7 @@ def test_a_wrong_clock_or_a_log_that_went_back_decides_nothing(place):
     assert place.offered("set back") == [right, set_back]
 
 
+@pytest.mark.ci
 def test_of_many_scheduled_files_only_the_last_of_each_server_is_opened(place, monkeypatch):
     for hour in range(1, 1000):
         (place.path / file_name(f"dc1-{A[:8]}-s{hour % 2}-", START_S - 3600 * hour, is_sealed=True)).touch()

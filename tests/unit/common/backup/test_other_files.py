@@ -71,6 +71,7 @@ def test_a_log_that_cannot_be_opened_is_skipped(place):
     assert place.chosen()[0] == backup
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", POSSIBLE_BACKUPS)
 def test_a_newer_file_that_may_be_a_backup_stops_the_choice(place, name):
     backup = place.save(A, 10, 0)
@@ -78,6 +79,7 @@ def test_a_newer_file_that_may_be_a_backup_stops_the_choice(place, name):
     assert place.offered(f"{name} may be the newest") == [backup]
 
 
+@pytest.mark.ci
 def test_a_flipped_bit_does_not_turn_a_backup_into_another_file(place):
     file = Path(place.save(A, 10, 0, "tuesday.tgz", to=""))
     intact = file.read_bytes()

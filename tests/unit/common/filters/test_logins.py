@@ -34,6 +34,7 @@ def test_a_selector_decides_by_the_verified_identity(selector: str, matches: boo
     assert compile_filter(selector, LOGIN)(BOB) is matches
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "test",
     [

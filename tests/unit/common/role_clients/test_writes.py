@@ -19,6 +19,7 @@ def put(key: str, value: str = "") -> KeyOperation:
     return KeyOperation(KeyVerb.SET, key.encode(), value.encode())
 
 
+@pytest.mark.ci
 async def test_each_write_is_applied_once_whichever_way_it_takes(world: World) -> None:
     """Writes bound to a term are mixed with others, so their batches take the stream."""
     await world.hub.write(put("first"))

@@ -260,6 +260,7 @@ async def test_large_requests_and_calls_within_the_process_go_directly(world: Wo
     assert (world.catalog.direct, batches._tasks) == (3, set())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("call", "code"),
     [

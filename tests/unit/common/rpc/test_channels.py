@@ -205,6 +205,7 @@ async def test_the_servicer_knows_the_deadline(world: World) -> None:
     assert 30 < world.echo.remaining < 61  # gRPC rounds up what it sends
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("message", "code", "error"),
     [
@@ -286,6 +287,7 @@ async def test_a_decorated_method_answers_within_the_call_too() -> None:
     assert query.at_once(dns_pb2.QueryRequest(message=b"hello")).message == b"hello"
 
 
+@pytest.mark.ci
 async def test_a_request_over_a_mebibyte_and_an_answer_over_four_are_refused(world: World) -> None:
     assert len((await world.dns.Query(dns_pb2.QueryRequest(message=b"grow less"), timeout=LIMIT_S)).message) == MAX_ANSWER_BYTES - 64
     for message in (b"x" * MAX_MESSAGE_BYTES, b"grow"):
@@ -317,6 +319,7 @@ async def test_an_error_in_a_stream_comes_after_what_was_sent_before_it(world: W
     assert isinstance(error_from_rpc(caught.value), NotLeader)
 
 
+@pytest.mark.ci
 async def test_an_in_process_call_that_is_dropped_ends_the_servicer() -> None:
     world = World()
     world.channel = InProcessChannel(world.handlers)
@@ -380,6 +383,7 @@ async def test_where_nobody_answers_the_error_says_where_and_why(address: str, s
     assert str(error) == said.format(folder=tmp_path)
 
 
+@pytest.mark.ci
 async def test_a_channel_to_a_foreign_server_has_the_limits_it_is_given() -> None:
     """A request may be larger than rostra's own servers accept."""
     size = MAX_ANSWER_BYTES + 1

@@ -51,6 +51,7 @@ async def test_beyond_the_limit_new_credentials_are_verified_at_the_rate(monkeyp
     assert loop.time() == START_S + 4 / 64
 
 
+@pytest.mark.ci
 async def test_repeated_failures_do_not_wait_and_take_no_turn_from_others() -> None:
     limit = FailureLimit(1, 2)
     assert await log_in(limit, "bad") == "refused"

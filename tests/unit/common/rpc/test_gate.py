@@ -108,6 +108,7 @@ async def test_a_stream_ends_when_its_token_has_lost_the_right() -> None:
             await call.read()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("listener", Listener)
 async def test_a_stranger_reaches_only_what_the_table_leaves_to_the_service(listener: Listener) -> None:
     world, rows = World(), offered(listener)
@@ -118,6 +119,7 @@ async def test_a_stranger_reaches_only_what_the_table_leaves_to_the_service(list
             assert (await outcome(channel, path), bool(world.reached)) == (expected, expected == "echo"), path
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("listener", Listener)
 async def test_a_server_reaches_all_that_has_a_row_and_nothing_else(listener: Listener) -> None:
     world = World()
@@ -169,6 +171,7 @@ async def test_a_stream_that_was_admitted_for_now_ends_when_proof_is_demanded(mo
     assert world.reached == [b"during"]
 
 
+@pytest.mark.ci
 async def test_each_refusal_is_counted_and_a_host_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     labels = {"door": "server port", "service": "rostra.v1.ConsensusService", "method": "Propose"}
     before = REGISTRY.get_sample_value("rostra_door_refused_total", labels) or 0

@@ -17,6 +17,8 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.errors import PermissionDenied
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc
 
+pytestmark = pytest.mark.ci
+
 
 class Refusing(catalog_stream_pb2_grpc.CatalogStreamServiceServicer):
     async def Watch(self, requests: Any, context: Any) -> AsyncIterator[Any]:  # noqa: N802

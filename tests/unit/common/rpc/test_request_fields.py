@@ -13,6 +13,7 @@ from rostra.common.rpc.request_fields import request_field
 ONE = {"registration": {"node": {}, "service": {}, "checks": [{"definition": {}}]}}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("method", "content", "field", "path"),
     [

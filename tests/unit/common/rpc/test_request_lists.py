@@ -46,6 +46,7 @@ def test_many_lists_have_a_limit_together() -> None:
         count_lists(register(checks=[{"service_tags": [""] * MAX_ITEMS}] * 8))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("method", ["Unary", "Watch", "Both"])
 async def test_a_method_gets_the_longest_list_and_not_a_longer_one(method: str, tmp_path: Path) -> None:
     seen = []

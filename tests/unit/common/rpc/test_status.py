@@ -68,6 +68,7 @@ def test_an_error_that_chooses_a_path_keeps_its_type_and_has_a_kind_that_every_v
 ERROR_CLASSES = [each for each in vars(errors).values() if isinstance(each, type) and issubclass(each, RostraError)]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("base", [*ERROR_CLASSES, BadSnapshot, WrongKey, OutOfSpace])
 def test_every_error_and_any_new_subclass_keeps_its_status(base: type[RostraError]) -> None:
     for kind in (base, type("NewError", (base,), {})):

@@ -53,6 +53,7 @@ async def stubborn(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: 
         await asyncio.wait([server.handler])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("owner", ["door", "application"])
 def test_a_grace_period_that_expires_during_the_final_stop_does_not_crash(owner: str, tmp_path: Path) -> None:
     program = Path(__file__).with_name("stop_race.py")
@@ -67,6 +68,7 @@ async def test_a_handler_that_ignores_cancellation_does_not_block_the_stop(stubb
     assert not stubborn.socket.exists()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("iterations", range(1, 12))
 async def test_a_cancelled_stop_closes_the_door_and_can_be_repeated(stubborn: Stubborn, iterations: int) -> None:
     stopping = asyncio.create_task(stubborn.door.stop())

@@ -99,6 +99,7 @@ async def far_away(port: int, round_trip_s: float) -> AsyncIterator[str]:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
+@pytest.mark.ci
 async def test_tls_connects_between_continents() -> None:
     """TCP, TLS and HTTP/2 take four round trips, of which each takes 400 ms here."""
     authority = make_authority(utc_now(), 10)

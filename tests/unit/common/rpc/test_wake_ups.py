@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.wake_ups import unread_wake_ups
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.mark.parametrize("takes_all", [True, False])
 def test_the_wake_ups_of_a_long_turn_are_gone_in_the_next(takes_all: bool, tmp_path: Path) -> None:

@@ -65,6 +65,7 @@ class Cluster:
                 await asyncio.sleep(0.1)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("size", "per_s"), CAPACITIES)
 @in_virtual_time
 async def test_the_excess_of_three_times_the_capacity_is_refused_early(size: int, per_s: int) -> None:
@@ -77,6 +78,7 @@ async def test_the_excess_of_three_times_the_capacity_is_refused_early(size: int
     assert cluster.longest_inside_s < 1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("size", "per_s"), CAPACITIES)
 @in_virtual_time
 async def test_a_burst_that_fits_the_hold_time_succeeds(size: int, per_s: int) -> None:
@@ -95,6 +97,7 @@ async def test_the_excess_of_a_sudden_burst_is_refused_once_the_throughput_is_kn
     assert max(cluster.applied_s) < HOLD_S + 0.1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("stalls", [{1: 6}, {1: 4, 5.1: 3}, {1: 2, 3.4: 4}])
 @in_virtual_time
 async def test_elections_and_stalls_cause_no_refusal_of_light_traffic(stalls: dict[float, float]) -> None:
@@ -114,6 +117,7 @@ async def test_a_slow_machine_causes_no_refusal_of_light_traffic(size: int, writ
     assert not cluster.refused_s
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_the_window_grows_for_a_distant_cluster() -> None:
     cluster = Cluster(TRANSACTION, 1000, latency_s=0.2)

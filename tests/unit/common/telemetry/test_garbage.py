@@ -15,6 +15,8 @@ from rostra.common.telemetry import garbage
 from rostra.common.telemetry.garbage import ALL_S, OLD_S, PATIENCE, YOUNG_S, Garbage
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.ci
+
 
 class Cycle:
     """One that only a collector finds."""

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import gc
 
+import pytest
 from prometheus_client import REGISTRY
 
 from rostra.common.telemetry.runtime import RUNTIME
+
+pytestmark = pytest.mark.ci
 
 
 def value(name: str) -> float:

@@ -3,9 +3,12 @@
 import math
 from types import SimpleNamespace
 
+import pytest
 from prometheus_client import REGISTRY, CollectorRegistry, Counter, Gauge, Histogram, Metric, generate_latest
 
 from rostra.common.telemetry.text_format import as_text
+
+pytestmark = pytest.mark.ci
 
 
 def test_every_type_label_and_value_is_written_as_by_the_library():

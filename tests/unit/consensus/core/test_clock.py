@@ -46,6 +46,7 @@ def dates(server: Server) -> list[float]:
     return [round((each.date_ns - each.time_ns) / 1e9, -1) for each in entries if each.date_ns is not None]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("step_s", [20, -600, DAY_S, -DAY_S])
 def test_a_step_of_the_leaders_clock_moves_the_date_and_not_the_time(step_s: int) -> None:
     cluster = Clocked(3)
@@ -102,6 +103,7 @@ def test_the_no_op_of_an_older_leader_is_dated_by_its_time() -> None:
     assert committed([Entry(2, 2, EntryKind.NO_OP, 7, b"")]) == [CommittedEntry(2, 2, 7, b"", 7)]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("odd", ["n1", "n2"])
 @pytest.mark.parametrize("ahead_s", [60, -DAY_S])
 def test_only_the_server_with_the_odd_clock_finds_a_difference(odd: str, ahead_s: int) -> None:

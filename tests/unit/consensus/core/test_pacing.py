@@ -12,6 +12,8 @@ from rostra.consensus.core.timing import MAX_DELAY_S
 
 from ..helpers import Cluster, Server
 
+pytestmark = pytest.mark.ci
+
 STEP_S = 0.002
 
 

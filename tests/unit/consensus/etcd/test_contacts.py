@@ -54,6 +54,7 @@ def cut(cluster, server, way):
                 server.gossip.unanswered_probes = 2
 
 
+@pytest.mark.ci
 @in_virtual_time
 @pytest.mark.parametrize("way", ["all", "server port", "gossip port", "outgoing", "incoming"])
 @pytest.mark.parametrize("names", ["ab", "abc", "abcd"])
@@ -86,6 +87,7 @@ async def test_a_leader_that_is_cut_off_does_no_duty_resigns_and_stays_out(names
         assert isinstance((await duty(await cluster.leader()))[0], Committed)
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_follower_that_is_cut_off_names_no_leader_and_takes_no_vacant_office():
     async with Cluster() as cluster:
@@ -166,6 +168,7 @@ async def test_a_leader_whose_calls_hang_while_its_lease_is_renewed_makes_way():
         assert troubles(cluster) == {leader.name: ["etcd_silent"]}
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_silent_etcd_and_a_restored_one_are_troubles_and_no_waiting_server_keeps_the_office():
     async with Cluster() as cluster:
@@ -180,6 +183,7 @@ async def test_a_silent_etcd_and_a_restored_one_are_troubles_and_no_waiting_serv
         assert cluster.start("b") is await cluster.leader()
 
 
+@pytest.mark.ci
 @in_virtual_time
 @pytest.mark.parametrize("pause_s", [0, 5])
 async def test_a_server_of_another_cluster_serves_and_writes_nothing_and_says_so(pause_s):
@@ -202,6 +206,7 @@ async def test_a_server_of_another_cluster_serves_and_writes_nothing_and_says_so
         assert (commands_in(cluster), outside.machine.applied, leaders(cluster)) == (["secret"], [], [])
 
 
+@pytest.mark.ci
 @in_virtual_time
 @pytest.mark.parametrize("slow", ["the first", "the second", "partition"])
 async def test_a_slow_start_or_a_partition_is_no_other_cluster(slow):

@@ -80,6 +80,7 @@ async def test_a_member_that_refuses_to_tell_its_state_is_not_taken_for_a_silent
         await members(a=fails(*DENIED)).status("a")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("first", [hangs, fails(*LOST), fails(*TOO_LARGE_HERE)])
 async def test_a_refusal_proves_nothing_if_an_earlier_attempt_may_have_been_carried_out(first: Answer) -> None:
     with pytest.raises(UnknownOutcome, match="repetition: mvcc: database space exceeded"):

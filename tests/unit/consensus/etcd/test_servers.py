@@ -83,6 +83,7 @@ async def test_a_server_does_not_write_before_it_has_read_the_log() -> None:
         assert late.link.transactions < 20  # none that had to fail
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_server_that_slept_through_a_trim_loads_the_snapshot_and_writes_again() -> None:
     async with Cluster(snapshot_threshold=50) as cluster:
@@ -101,6 +102,7 @@ async def test_a_server_that_slept_through_a_trim_loads_the_snapshot_and_writes_
         assert sleeper.machine.applied == cluster.servers["b"].machine.applied
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_batch_that_was_sent_before_a_trim_has_an_unknown_outcome() -> None:
     """It may be among the entries that this server never sees."""
@@ -166,6 +168,7 @@ async def test_followers_send_their_writes_to_the_leader() -> None:
 # -- memory, snapshots -----------------------------------------------------------------------------------------------
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_followers_forget_what_a_snapshot_covers() -> None:
     async with Cluster(snapshot_threshold=50) as cluster:
@@ -175,6 +178,7 @@ async def test_followers_forget_what_a_snapshot_covers() -> None:
         assert all(server.state.log.base_index > 100 for server in cluster.servers.values())
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_lost_snapshot_is_named_and_the_next_one_takes_its_place(caplog: pytest.LogCaptureFixture) -> None:
     async with Cluster(snapshot_threshold=50) as cluster:
@@ -205,6 +209,7 @@ async def test_small_changes_do_not_rewrite_a_large_snapshot() -> None:
         assert server.state.newest is first
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_newcomer_never_takes_half_a_snapshot_for_the_whole(monkeypatch: pytest.MonkeyPatch) -> None:
     """Two newer snapshots appear while it reads, and the parts of the first one are deleted."""
@@ -246,6 +251,7 @@ async def test_a_damaged_snapshot_is_noticed() -> None:
                 pass
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_without_space_for_a_snapshot_what_the_last_one_covers_is_deleted() -> None:
     async with Cluster(snapshot_threshold=50, trailing=1000) as cluster:
@@ -270,6 +276,7 @@ async def _nothing() -> Any:
     yield b"data"
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_history_is_compacted_only_where_it_is_allowed() -> None:
     for allowed in (False, True):
@@ -342,6 +349,7 @@ async def test_a_leader_that_stops_is_replaced_at_once() -> None:
         await cluster.leader(0.2)
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_second_process_of_a_node_ends_with_a_message() -> None:
     """Its data folder was copied, and with it the node ID."""

@@ -105,6 +105,7 @@ async def test_a_snapshot_does_not_trim_a_log_that_was_restored_meanwhile() -> N
         assert commands_in(cluster) == before
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_few_large_entries_are_trimmed_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """They compress well, so the snapshot stays small."""
@@ -124,6 +125,7 @@ def test_the_log_may_grow_with_the_snapshot(snapshot: int, log: int) -> None:
     assert snapshots.allowance(snapshot << 20) == log << 20
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_server_that_starts_on_a_full_etcd_reads_without_a_leader() -> None:
     async with Cluster() as cluster:

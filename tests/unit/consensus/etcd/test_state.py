@@ -63,6 +63,7 @@ class World:
 VERSIONS = pytest.mark.parametrize("fields", [6, 7, 8], ids=["0.3", "0.4", "0.5"])
 
 
+@pytest.mark.ci
 @VERSIONS
 @pytest.mark.parametrize("sizes", [(), (1, 1), (1, 1, 1), (2, 1), (3, 1), (9,)])
 def test_a_restored_log_is_refused_wherever_its_batches_begin(fields, sizes):

@@ -51,6 +51,7 @@ class Recorded(ForwardStream):
         self.sent.append(message)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("commands", [[b"x" * 10] * 30_000, [bytes(400_000)] * 5, [b"one"]], ids=["many", "large", "one"])
 async def test_what_fitted_into_one_message_of_a_client_fits_when_it_is_forwarded_and_keeps_its_order(commands: list[bytes]) -> None:
     stream = Recorded()
@@ -167,6 +168,7 @@ async def slow(tmp_path: Path) -> AsyncIterator[tuple[Slow, aio.Channel]]:
     await door.stop()
 
 
+@pytest.mark.ci
 async def test_a_caller_that_gives_up_while_the_leader_is_slow_disturbs_no_other(slow: tuple[Slow, aio.Channel]) -> None:
     leader, channel = slow
     way: Any = LateWay(0, channel)

@@ -200,6 +200,7 @@ def test_a_promise_that_cannot_be_stored_is_not_given(tmp_path: Path) -> None:
     assert promises.promised is None
 
 
+@pytest.mark.ci
 async def test_all_servers_begin_at_the_index_of_the_proposer(tmp_path: Path) -> None:
     addresses = free_addresses(2)
     members = [shown(number, address, 2) for number, address in enumerate(addresses, 1)]
@@ -219,6 +220,7 @@ def test_the_first_index_is_a_durable_part_of_the_promise(tmp_path: Path) -> Non
     assert again.promise(FIRST, 3, 5000) == (None, "")
 
 
+@pytest.mark.ci
 async def test_a_proposer_that_dies_half_way_is_continued_with_what_was_promised(tmp_path: Path) -> None:
     addresses = free_addresses(3)
     members = [shown(number, address, 3) for number, address in enumerate(addresses, 1)]
@@ -275,6 +277,7 @@ async def test_servers_that_are_too_old_or_of_elsewhere_or_expect_otherwise_are_
         assert not list((tmp_path / "n1").glob("bootstrap-promise*"))
 
 
+@pytest.mark.ci
 async def test_promises_that_contradict_each_other_start_nothing_and_are_named(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO", "rostra.consensus")
     addresses = free_addresses(3)

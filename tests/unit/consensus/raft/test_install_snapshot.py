@@ -96,6 +96,7 @@ class Way:
         return await self.peers.send_snapshot(self.receiver.core.id, self.meta, 3, self.snapshots)
 
 
+@pytest.mark.ci
 async def test_it_goes_on_where_it_broke_off_and_is_installed_once_it_is_whole(tmp_path: Path) -> None:
     async with running(DiskStore(tmp_path / "log"), snapshots := FileSnapshots(tmp_path / "snapshots")) as receiver:
         way = Way(receiver, 3, 0, 5)

@@ -54,6 +54,7 @@ def write(leader: Server, size: int, total: int = TOTAL) -> None:
         leader.cluster.deliver()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("size", SIZES)
 async def test_a_restart_reads_each_entry_once(open_stores: Open, size: int) -> None:  # noqa: F811
     async with leading(open_stores) as consensus:
@@ -66,6 +67,7 @@ async def test_a_restart_reads_each_entry_once(open_stores: Open, size: int) -> 
         assert max(reads) < 512 * 1024
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("size", SIZES)
 def test_a_follower_that_returns_costs_the_leader_reads_in_proportion_to_the_bytes(size: int) -> None:
     cluster = Cluster(3, Options(cached_bytes=0))
@@ -90,6 +92,7 @@ def take_snapshot(server: Server, size: int = 0):
     return meta
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("snapshot_bytes", "kept"), [(0, 4), (4 * MB, 19)])
 def test_trailing_entries_are_limited_by_the_size_of_the_state(snapshot_bytes: int, kept: int) -> None:
     leader = Cluster(3, Options(log_bytes=MB)).elect("n1")
@@ -173,6 +176,7 @@ async def state_machine(consensus: Consensus, size: int):
         attachment.detach()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("state_bytes", "entries_between"), [(1000, 20), (5 * MB, 50)])
 async def test_a_snapshot_follows_as_many_bytes_as_the_last_one_had(open_stores: Open, state_bytes, entries_between) -> None:  # noqa: F811
     settings = {"options": Options(log_bytes=2 * MB), "limits": Limits(snapshot_interval_s=3600.0)}
@@ -228,6 +232,7 @@ def filled(folder: Path) -> DiskStore:
 SHRINK = Write(3, snapshot=snapshot(59), compact_to=59, shrink=True)
 
 
+@pytest.mark.ci
 def test_a_shrunk_log_has_everything_also_after_a_crash(tmp_path: Path) -> None:
     store = filled(tmp_path / "raft")
     kept = store.entries(60, 62)
@@ -244,6 +249,7 @@ def test_a_shrunk_log_has_everything_also_after_a_crash(tmp_path: Path) -> None:
     assert sorted(os.listdir(tmp_path / "killed")) == sorted(os.listdir(tmp_path / "raft"))
 
 
+@pytest.mark.ci
 def test_a_compaction_does_not_overtake_a_restore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = filled(tmp_path)
     monkeypatch.setattr(LmdbStore, "free_bytes", lambda _: 5 * MB)
@@ -253,6 +259,7 @@ def test_a_compaction_does_not_overtake_a_restore(tmp_path: Path, monkeypatch: p
     store.close()
 
 
+@pytest.mark.ci
 def test_without_a_free_descriptor_the_log_is_written_and_snapshots_wait(tmp_path: Path) -> None:
     store, snapshots = filled(tmp_path), FileSnapshots(tmp_path / "snapshots")
     snapshots.create(snapshot(59)).finish()

@@ -26,6 +26,8 @@ from tests.support.virtual_time import skip
 from tests.support.waiting import until
 from tests.unit.catalog.listing_client import ListingClient
 
+pytestmark = pytest.mark.ci
+
 IDENTITY = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 THRESHOLD, TRAILING = 20, 5
 

@@ -102,6 +102,7 @@ async def test_a_leader_with_isolated_gossip_hands_over_to_the_fit_server_which_
         assert fit.fitness.unfit() == {}
 
 
+@pytest.mark.ci
 @each_engine
 @in_virtual_time
 async def test_if_all_servers_are_isolated_the_leader_stays_and_members_get_time_to_reconnect(engine: str) -> None:
@@ -127,6 +128,7 @@ async def test_an_isolated_leader_confirms_nothing_while_the_other_servers_time_
         assert await leader.fitness.disputed(CLIENTS) == CLIENTS
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("names", [CLIENTS, {"client-0", "client-1"}], ids=["many", "few"])
 @in_virtual_time
 async def test_one_server_that_lists_a_member_as_alive_disputes_its_failure(names: set[str]) -> None:
@@ -136,6 +138,7 @@ async def test_one_server_that_lists_a_member_as_alive_disputes_its_failure(name
         assert await leader.fitness.disputed(names) == names - {"client-0"}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("fault", ["is_isolated", "is_frozen"])
 @in_virtual_time
 async def test_a_follower_with_an_outdated_list_does_not_hide_a_mass_failure(fault: str) -> None:
@@ -146,6 +149,7 @@ async def test_a_follower_with_an_outdated_list_does_not_hide_a_mass_failure(fau
         assert await leader.fitness.disputed(CLIENTS) == set()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("fault", "stays"), [(stalls.CATALOG_LINK, False), (stalls.PARTITIONED_CATALOG, True)])
 @in_virtual_time
 async def test_an_unfit_leader_stays_if_only_a_follower_needs_the_link(fault: stalls.Part, *, stays: bool) -> None:

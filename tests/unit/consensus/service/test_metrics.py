@@ -23,6 +23,8 @@ from ..helpers import Cluster
 from ..raft.network import TIMING, cluster, leader_of
 from ..raft.single_server import leading
 
+pytestmark = pytest.mark.ci
+
 HELD_UP_S = 0.1
 
 

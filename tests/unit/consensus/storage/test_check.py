@@ -34,12 +34,14 @@ def used(path: Path) -> bytes:
     return path.read_bytes().rstrip(b"\0")
 
 
+@pytest.mark.ci
 def test_a_whole_store_passes_and_so_does_none(folder: Path, tmp_path: Path) -> None:
     StoreCheck(folder).before_start()
     StoreCheck(tmp_path / "nothing").before_start()
     assert check.check_here(folder) == 500
 
 
+@pytest.mark.ci
 def test_a_file_that_is_cut_short_is_found_before_it_is_read(folder: Path) -> None:
     path = folder / LOG_FILE
     os.truncate(path, len(used(path)) // 2)
@@ -47,6 +49,7 @@ def test_a_file_that_is_cut_short_is_found_before_it_is_read(folder: Path) -> No
         StoreCheck(folder).before_start()
 
 
+@pytest.mark.ci
 def test_a_flipped_bit_in_the_data_is_found(folder: Path) -> None:
     path = folder / LOG_FILE
     content = bytearray(path.read_bytes())
@@ -57,6 +60,7 @@ def test_a_flipped_bit_in_the_data_is_found(folder: Path) -> None:
         StoreCheck(folder).before_start()
 
 
+@pytest.mark.ci
 def test_rubbish_is_not_taken_for_a_store(folder: Path) -> None:
     (folder / LOG_FILE).write_bytes(os.urandom(64 * 1024))
     with pytest.raises(StorageDamaged):
@@ -103,6 +107,7 @@ async def test_a_server_goes_on_when_the_check_beside_it_is_killed(
     assert [vars(record)["reason"] for record in caplog.records] == ["SIGKILL"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("content", ["nothing", "zeros", "no tables"])
 def test_a_first_start_that_was_ended_before_it_wrote_is_no_damage(tmp_path: Path, content: str) -> None:
     folder = tmp_path / "raft"
@@ -125,12 +130,14 @@ def flip_a_bit_of_an_entry(folder: Path) -> None:
     path.write_bytes(bytes(content))
 
 
+@pytest.mark.ci
 def test_the_role_does_not_open_a_damaged_store(folder: Path) -> None:
     flip_a_bit_of_an_entry(folder)
     with pytest.raises(StorageDamaged, match=r"entry \d+ has a wrong checksum"):
         role_on(folder)
 
 
+@pytest.mark.ci
 async def test_a_large_log_is_walked_while_the_server_runs_which_ends_at_what_is_found(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

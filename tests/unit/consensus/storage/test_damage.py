@@ -17,6 +17,8 @@ from rostra.consensus.storage.storage import StorageDamaged
 
 from .stored import entry, role_on, snapshot
 
+pytestmark = pytest.mark.ci
+
 WRITES = 60
 BLOCK = 4096
 

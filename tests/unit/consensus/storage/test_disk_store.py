@@ -53,6 +53,7 @@ def test_a_server_starts_on_a_full_disk_and_then_refuses(folder: Path, monkeypat
         store.perform([Write(1, entries=entries(7, 8))])
 
 
+@pytest.mark.ci
 def test_a_record_that_is_half_there_was_never_acknowledged(folder: Path) -> None:
     journal = bytearray((folder / JOURNAL_FILE).read_bytes())
     last = records(journal)[-1]
@@ -61,6 +62,7 @@ def test_a_record_that_is_half_there_was_never_acknowledged(folder: Path) -> Non
     assert DiskStore(folder).recover().last_index == WRITES - 1
 
 
+@pytest.mark.ci
 def test_a_damaged_record_with_others_after_it_is_found(folder: Path) -> None:
     journal = bytearray((folder / JOURNAL_FILE).read_bytes())
     journal[records(journal)[2] + 20] ^= 1
@@ -121,6 +123,7 @@ def test_a_failed_write_of_the_journal_is_never_followed_by_another(folder: Path
     store.close()
 
 
+@pytest.mark.ci
 def test_a_log_from_which_much_was_removed_does_not_look_as_if_it_was_cut_short(tmp_path: Path) -> None:
     """LMDB does not write all pages that it counts."""
     store, rng, last = DiskStore(tmp_path / "raft"), Random(1), 0

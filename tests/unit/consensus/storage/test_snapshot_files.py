@@ -125,6 +125,7 @@ async def test_a_snapshot_that_breaks_off_or_finds_no_room_leaves_nothing_behind
     assert os.listdir(tmp_path) == []
 
 
+@pytest.mark.ci
 async def test_a_file_that_cannot_grow_leaves_nothing_behind_although_it_cannot_be_closed_in_order_either(tmp_path: Path) -> None:
     files = SnapshotFiles(FileSnapshots(tmp_path))
 
@@ -151,6 +152,7 @@ STEPS: list[tuple[str, str, str]] = [
 ]
 
 
+@pytest.mark.ci
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # files that the crash left open
 @pytest.mark.parametrize(("step", "where", "name"), STEPS, ids=[step for step, _, _ in STEPS])
 @pytest.mark.parametrize("moment", ["before", "after"])

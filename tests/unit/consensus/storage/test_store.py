@@ -114,6 +114,7 @@ def killed(folder: Path) -> DiskStore:
     return DiskStore(copy, journal_bytes=SMALL_JOURNAL)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("new", [LmdbStore, partial(DiskStore, journal_bytes=SMALL_JOURNAL)])
 def test_any_sequence_of_writes_leaves_the_same_in_all_stores(tmp_path: Path, new: Callable[[Path], Store]) -> None:
     for seed in range(20):
@@ -259,6 +260,7 @@ def test_a_failed_commit_is_never_followed_by_another(tmp_path: Path, monkeypatc
         store.perform([Write(1, HardState(1))])
 
 
+@pytest.mark.ci
 def test_the_space_of_compacted_entries_is_used_again(tmp_path: Path) -> None:
     store = LmdbStore(tmp_path / "raft")
     path = tmp_path / "raft" / "log.mdb"
@@ -286,6 +288,7 @@ while True:
 """
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("after", [1, 7, 40])
 def test_what_was_performed_before_a_kill_is_there_and_whole(tmp_path: Path, after: int) -> None:
     process = subprocess.Popen([sys.executable, "-c", KILLED, str(tmp_path / "raft")], stdout=subprocess.PIPE)

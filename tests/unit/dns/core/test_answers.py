@@ -275,6 +275,7 @@ def test_a_node_that_dns_cannot_name_is_named_by_its_address() -> None:
 UNUSABLE = ["unix:///run/x", "192.0.2.3:http", "[web]", "192.0.2.300", "10.1", "a..b", ".", "two words", "-x", "x" * 64]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("address", UNUSABLE)
 def test_an_address_that_is_no_address_and_no_host_name_is_in_no_answer(address: str) -> None:
     """The other instances are given; where there is none, the name exists and the answer says why it is empty."""

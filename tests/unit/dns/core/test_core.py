@@ -102,6 +102,7 @@ def test_twice_the_weight_comes_first_twice_as_often_and_weight_0_last() -> None
     assert {str(line.split()[3]) for line in asker.records("web.service.consul", "SRV")} == {"2", "1", "0"}
 
 
+@pytest.mark.ci
 def test_what_is_kept_is_bounded_whatever_is_asked() -> None:
     catalog = Catalog()
     catalog.node("n1")

@@ -73,6 +73,7 @@ def test_a_missing_view_leaves_nothing_for_the_garbage_collector() -> None:
         gc.enable()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("qtype", ["A", "ANY", "SRV"])
 @pytest.mark.parametrize("edns", [None, 512, 4096])
 @pytest.mark.parametrize("disable_compression", [False, True])

@@ -58,6 +58,7 @@ def test_edns_says_how_much_may_come(sixty: Catalog, size: int, is_whole: bool) 
     assert is_truncated(dns.message.from_wire(wire)) is not is_whole
 
 
+@pytest.mark.ci
 def test_addresses_for_haproxy_have_no_tc_and_the_cache_keeps_other_clients_apart(sixty: Catalog) -> None:
     asker = Asker(sixty)
     seen = set()
@@ -128,6 +129,7 @@ def test_tcp_gives_everything(sixty: Catalog) -> None:
     assert not is_truncated(response)
 
 
+@pytest.mark.ci
 def test_beyond_64_kib_tcp_is_cut_too_and_says_so() -> None:
     query = dns.message.make_query("web.service.consul", "SRV", use_edns=False)
     wire = Asker(fleet(2000)).wire(query, Transport.TCP)

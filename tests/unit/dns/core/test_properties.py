@@ -9,6 +9,7 @@ import dns.flags
 import dns.message
 import dns.name
 import dns.rcode
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -17,6 +18,8 @@ from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import Transport
 
 from ..support import CRITICAL, Asker, Catalog, is_truncated, lines, make_instance
+
+pytestmark = pytest.mark.ci
 
 
 def busy_catalog() -> Catalog:

@@ -15,6 +15,8 @@ from rostra.gateway.settings import ConsoleSettings, GatewaySettings
 from ..conftest import World
 from .pages import Page, resolved
 
+pytestmark = pytest.mark.ci
+
 BROWSER = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8"}
 
 

@@ -119,6 +119,7 @@ async def test_now_has_the_certificates_of_all_nodes_that_end_soon(world):
     assert (await world.get("/v1/console/now?dc=dc2")).json["certificates"] is None
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("tag", "can_lose"), [("1000:internal_rpc", 0), ("1000:https", 1), ("99999999999:internal_rpc", 1)])
 async def test_a_server_whose_certificate_has_ended_is_not_well(world, tag, can_lose):
     async def all_well(datacenter=""):
@@ -168,6 +169,7 @@ async def test_the_map_has_short_numbers(world):
     assert (await world.get("/v1/console/coordinates?dc=dc2")).json["nodes"][0]["name"] == "far"
 
 
+@pytest.mark.ci
 async def test_the_map_of_10000_nodes_holds_nobody_up(world):
     world.gossip.coordinates = {
         f"node-{n}": Coordinate(tuple((n * k % 977) / 9e3 for k in range(8)), 0.5, n % 7 / 1e4, 1e-4) for n in range(10_000)

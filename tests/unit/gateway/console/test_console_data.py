@@ -120,12 +120,14 @@ async def test_the_other_questions_are_passed_on(world):
     assert (find.query, find.limit, impact.node, history.last_ms, history.id) == ("n", 3, "n1", 6 * 3_600_000, "web-1")
 
 
+@pytest.mark.ci
 async def test_older_servers_are_named_as_the_reason(world):
     world.console.failure = Unsupported("no such method")
     answer = await world.get("/v1/console/nodes")
     assert (answer.status, "older version" in answer.text) == (501, True)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("target", "name"),
     [

@@ -81,6 +81,7 @@ async def endless(path: str, query: str) -> Answer:
     return await asyncio.get_running_loop().create_future()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("ask", [refused, unserved, failing, endless])
 async def test_without_an_answer_the_page_comes_all_the_same(
     ask: Callable[[str, str], Awaitable[Answer | None]], monkeypatch: pytest.MonkeyPatch

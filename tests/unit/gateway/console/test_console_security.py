@@ -52,6 +52,7 @@ async def test_every_page_and_file_has_the_headers_that_keep_strangers_out() -> 
     await world.stop()
 
 
+@pytest.mark.ci
 async def test_the_page_is_only_for_names_that_no_stranger_controls() -> None:
     world = await started(ConsoleSettings(enabled=True), web_origins=("http://ops.example:8080",))
     connection = await world.connect()
@@ -78,6 +79,7 @@ WRITES = [
 ]
 
 
+@pytest.mark.ci
 async def test_read_only_refuses_every_write_of_a_browser_and_none_of_a_program() -> None:
     world = await started(ConsoleSettings(enabled=True, read_only=True), web_origins=("https://ops.example",))
     connection = await world.connect()
@@ -98,6 +100,7 @@ async def test_read_only_refuses_every_write_of_a_browser_and_none_of_a_program(
     await world.stop()
 
 
+@pytest.mark.ci
 async def test_a_reload_ends_read_only() -> None:
     world = await started(ConsoleSettings(enabled=True, read_only=True))
     world.role.reload(Limits(), (), read_only=False)
@@ -140,6 +143,7 @@ async def through(port: int, method: str, target: str, headers: dict[str, str], 
         return await ask(Connection(reader, writer), method, target, {"Host": f"ops.example:{port}", **headers}, body)
 
 
+@pytest.mark.ci
 async def test_behind_a_proxy_with_a_prefix_every_address_holds() -> None:
     world = await started(ConsoleSettings(enabled=True))
     browser = {"Accept": "text/html", "Accept-Language": "en"}
@@ -158,6 +162,7 @@ async def test_behind_a_proxy_with_a_prefix_every_address_holds() -> None:
     await world.stop()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("origins", "headers", "status"),
     [

@@ -25,6 +25,7 @@ def not_passing(found):
     return {subject: verdict.state for subject, verdict in found.items() if verdict.state != "passing"}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", KINDS)
 def test_each_kind_is_named_here_and_if_it_is_gossiped_at_every_other_node(name):
     kind = KINDS[name]

@@ -19,7 +19,7 @@ from rostra.gateway.settings import GatewaySettings, Limits
 from rostra.v1 import common_pb2
 from rostra.v1 import console_pb2 as console
 from rostra.views.callers import EVERYBODY, Rights
-from tests.support.virtual_time import START_S, run
+from tests.support.virtual_time import START_S, run, stopped_clock
 from tests.support.waiting import until
 
 from ..conftest import World
@@ -282,6 +282,7 @@ def services(index, *names):
     return console.ListServiceHealthResponse(summary=console.ListSummary(meta=meta), rows=rows)
 
 
+@pytest.mark.ci
 async def test_a_client_reads_events_from_the_gateway(world):
     world.console.show(services(1, "web"))
     connection = await world.connect()
@@ -298,6 +299,7 @@ async def test_a_client_reads_events_from_the_gateway(world):
     await until(lambda: streams() == 0 and world.console.waiting == 0)
 
 
+@pytest.mark.ci
 async def test_streams_share_an_answer_only_if_they_ask_for_the_same(world):
     world.console.show(services(1, "web"))
     connections = [await world.connect() for _ in range(3)]
@@ -312,6 +314,7 @@ async def test_streams_share_an_answer_only_if_they_ask_for_the_same(world):
     await until(lambda: streams() == 0)
 
 
+@pytest.mark.ci
 async def test_a_client_that_stops_reading_does_not_hold_the_others(world):
     world.console.show(services(1, *(f"{number:0200}" for number in range(500))))
     connections = [await world.connect() for _ in range(2)]
@@ -328,6 +331,7 @@ async def test_a_client_that_stops_reading_does_not_hold_the_others(world):
     await until(lambda: streams() == 0)
 
 
+@pytest.mark.ci
 async def test_a_client_that_never_reads_is_given_up(monkeypatch):
     monkeypatch.setattr("rostra.gateway.server.door.SWEEP_S", 3600.0)  # only the test sweeps
     world = World()
@@ -366,12 +370,13 @@ async def test_a_quiet_stream_is_not_idle_and_ends_with_the_gateway():
         world.role.door.sweep()
     world.console.show(services(2, "web", "web-2"))
     assert "web-2" in decoded(await anext(chunks))[1]["set"]
-    async with asyncio.timeout(2):
+    with stopped_clock():
         await world.stop()
     assert await connection.closed()
     assert streams() == 0
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("target", "text"), [("", "parameter list is"), ("?list=find", "list"), ("?list=services&limit=x", "limit")])
 async def test_a_bad_question_is_refused_before_the_stream_begins(world, target, text):
     answer = await world.get(f"/v1/console/watch{target}")

@@ -18,6 +18,7 @@ def may(headers: dict[str, str], *, is_tls: bool = False) -> str:
     return "".join(letter for letter, writes in (("r", False), ("w", True)) if not PAGES.refusal(headers, writes=writes, is_tls=is_tls))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("what", "headers", "allowed"),
     [

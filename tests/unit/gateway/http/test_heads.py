@@ -42,6 +42,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("before", ["", "/v1/catalog/nodes", "/v1/catalog/nodes?stale", "/v1/status/leader", "/v1/nope"])
 @pytest.mark.parametrize("what", REFUSED)
 async def test_it_is_refused_by_name_after_the_requests_before_it_were_answered(world: World, before: str, what: str) -> None:
@@ -87,6 +88,7 @@ async def test_garbage_behind_a_query_that_blocks_ends_both(world: World) -> Non
     await until(lambda: world.blocked == 0)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/catalog/register", "/v1/nope", "/v1/snapshot"])
 async def test_who_waits_to_send_a_body_is_told_to_after_earlier_answers(world: World, path: str) -> None:
     connection = await world.connect()
@@ -114,6 +116,7 @@ async def test_options_of_the_server_as_such(world: World) -> None:
     assert (await connection.receive()).status == 200
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/status/leader", "/v1/catalog/nodes", "/v1/catalog/nodes?stale"])
 async def test_a_client_of_http_1_0_keeps_its_connection_if_it_asks_to(world: World, path: str) -> None:
     connection = await world.connect()
@@ -138,6 +141,7 @@ async def test_a_stream_to_a_client_of_http_1_0_is_without_chunks_and_ends_with_
         assert not (await connection.reader.readline()).strip().isdigit()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/catalog/services", "/v1/health/service/web", "/v1/agent/services", "/v1/agent/service/web"])
 async def test_another_namespace_is_refused_by_header_as_by_parameter(world: World, path: str) -> None:
     for _ in range(2):
@@ -147,6 +151,7 @@ async def test_another_namespace_is_refused_by_header_as_by_parameter(world: Wor
     assert (await world.get("/v1/catalog/nodes", {"X-Consul-Namespace": "other"})).status == 200
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/catalog/nodes?near=%zz", "/v1/status/leader?x=%", "/v1/agent/checks?filter=%a"])
 async def test_a_query_with_an_escape_that_is_none_is_400(world: World, path: str) -> None:
     answer = await world.get(path)

@@ -109,6 +109,7 @@ async def test_where_nobody_knows_at_once_each_waits_for_the_hub() -> None:
     assert [each.got for each in cycles] == [["waits"], ["waits"]]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("knows", [False, True])
 async def test_a_change_is_in_the_next_answer_of_every_consistency(world: World, knows: bool) -> None:
     world.hub.knows_at_once = knows

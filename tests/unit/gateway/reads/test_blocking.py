@@ -35,6 +35,7 @@ async def test_a_change_of_the_answer_wakes_it_with_the_new_answer(world: World,
     assert '"n2"' in answer.text
 
 
+@pytest.mark.ci
 async def test_it_does_not_wake_for_writes_that_leave_its_answer_the_same(world: World) -> None:
     world.hub.register("n1", "web", tags=("x",))
     web = await world.get("/v1/catalog/service/web?tag=x")
@@ -121,6 +122,7 @@ async def test_a_client_that_vanishes_gives_its_place_back(world: World) -> None
     await until(lambda: world.blocked == 0 and not world.hub.listeners)
 
 
+@pytest.mark.ci
 async def test_all_who_wait_for_one_answer_are_woken_by_one_change(world: World) -> None:
     world.hub.register("n1", "web")
     index = (await world.get("/v1/health/service/web")).index
@@ -164,6 +166,7 @@ async def test_a_query_that_was_woken_is_not_ended_a_second_time_when_its_time_i
     assert await still_blocked(waiting)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("level", [logging.INFO, logging.DEBUG])
 async def test_who_waits_and_goes_leaves_nothing_for_the_garbage_collector(
     world: World, level: int, caplog: pytest.LogCaptureFixture

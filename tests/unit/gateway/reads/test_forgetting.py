@@ -24,6 +24,7 @@ class RightsOfTest(Rights):
     """Without slots, so that it can have a weak reference."""
 
 
+@pytest.mark.ci
 async def test_a_running_gateway_forgets_reads_with_the_rights_and_the_secret_of_their_token(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -24,6 +24,7 @@ async def test_headers_tell_index_leader_contact_and_the_consistency_that_was_as
         assert headers["x-consul-effective-consistency"] == word
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("query", "text"),
     [
@@ -134,6 +135,7 @@ async def test_views_without_a_place_for_one_more_topic_are_429_on_every_way(wor
         assert (await connection.receive()).status == 429
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("query", "default_s", "is_answered"),
     [

@@ -134,6 +134,7 @@ async def near(catalog, add_hub):
     return Gateway(catalog, add_hub(catalog, down_policy=DownPolicy.KEEP), catalog.role.near_lists)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("way", ["direct", "packed", "protobuf"])
 @pytest.mark.parametrize("who", ["management", "limited", "anonymous"])
 async def test_each_list_is_the_same_with_and_without_a_view(catalog, roomy, tight, who, way, monkeypatch):
@@ -164,6 +165,7 @@ async def test_a_large_list_gets_a_view_only_when_it_is_read_again(roomy, monkey
     assert roomy.hub.stats()["views"]["topics"] == "3"  # the checks, and the services as their signal
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("path", "query"),
     [(path, "") for path in LISTS if not path.endswith(("warning", "odd"))] + [("services/", "node-meta=zone:1")],
@@ -216,6 +218,7 @@ async def test_no_read_of_a_very_large_list_waits_for_its_view(catalog, near, ve
     assert len(very_large) == 3 + view_warmup.READS_PER_VIEW
 
 
+@pytest.mark.ci
 async def test_many_different_queries_get_a_view(roomy, very_large):
     for number in range(2 * view_warmup.READS_PER_VIEW):
         assert (await roomy.get("nodes/", f"filter=Node==n{number}")).status == 200
@@ -230,12 +233,14 @@ async def test_a_very_large_list_is_served_if_its_view_cannot_be_built(tight, ve
         await warmed_up(tight)
 
 
+@pytest.mark.ci
 async def test_a_burst_of_reads_of_a_very_large_list_shares_the_view(near, very_large):
     first = await near.get("nodes/")
     assert await asyncio.gather(*(near.get("nodes/") for _ in range(50))) == [first] * 50
     assert len(very_large) <= 1 + view_warmup.READS_PER_VIEW
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("topic", [Topic(TopicKind.SERVICE, "web"), ANY_CHECKS, NODES, SERVICES_WITH_INSTANCES])
 async def test_a_list_is_that_of_one_moment(catalog, topic, monkeypatch):
     monkeypatch.setattr(key_groups, "MAX_TUPLE", 2)
@@ -247,6 +252,7 @@ async def test_a_list_is_that_of_one_moment(catalog, topic, monkeypatch):
     assert list(begun) == expected != list(selector.pages(store, selector.sieve(unrestricted())))
 
 
+@pytest.mark.ci
 async def test_a_page_has_a_limit_in_bytes(catalog, near, monkeypatch):
     monkeypatch.setattr(pages, "PAGE_BYTES", 5000)
     checks = tuple(Check("n3", f"long{each}", "long", output="x" * 3000) for each in range(9))
@@ -267,6 +273,7 @@ async def test_a_moved_instance_wakes_the_list_of_all_checks(catalog, roomy, tig
     assert [(each.index, each.body) for each in await waiting] == [(index, before.body)] * 2
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("limit", ["MANY_SERVICES", "MANY_INSTANCES"])
 async def test_a_filter_on_many_services_subscribes_to_none_of_them(roomy, monkeypatch, limit):
     monkeypatch.setattr(endpoints, limit, 5)
@@ -274,6 +281,7 @@ async def test_a_filter_on_many_services_subscribes_to_none_of_them(roomy, monke
     assert roomy.hub.stats()["views"]["topics"] == "1"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["health_state/any", "health_service/web", "services/", "nodes/"])
 async def test_a_blocking_query_waits_for_a_change_or_its_time(catalog, tight, path):
     before = await tight.get(path, "node-meta=zone:1")
@@ -288,6 +296,7 @@ async def test_a_blocking_query_waits_for_a_change_or_its_time(catalog, tight, p
     assert await tight.get(path, query) == after
 
 
+@pytest.mark.ci
 async def test_a_watcher_that_is_always_behind_is_slowed_down_by_the_size_of_the_list(world, monkeypatch):
     monkeypatch.setattr(large, "PAUSE_S", 100.0)
     world.hub.apply_all([instance(1), instance(2)])
@@ -307,6 +316,7 @@ async def test_a_blocking_query_whose_server_is_lost_gets_the_present_list(tight
     assert await tight.get("nodes/", f"index={before.index}") == before
 
 
+@pytest.mark.ci
 async def test_with_a_server_that_has_no_lists_views_answer_or_refuse(roomy, tight, monkeypatch):
     def unknown(*_):
         raise Unsupported("Method not found!")
@@ -317,6 +327,7 @@ async def test_with_a_server_that_has_no_lists_views_answer_or_refuse(roomy, tig
     assert [(await gateway.get("nodes/")).status for gateway in (roomy, tight)] == [200, 429]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["health_state/any", "health_service/web", "services/"])
 async def test_no_turn_grows_with_the_list(catalog, tight, monkeypatch, path):
     monkeypatch.setattr(time_slices, "OVERRUN_S", float("inf"))  # a rest after the first read would never end on the stopped clock

@@ -116,6 +116,7 @@ def test_an_index_is_never_zero() -> None:
     assert results_of(view).refresh((view,)).index == 1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(20))
 def test_a_client_that_wanders_between_gateways_never_misses_a_change(seed: int) -> None:
     """Against a client's own memory: two gateways see the same history at their own pace, forget at random, and a client that asks one

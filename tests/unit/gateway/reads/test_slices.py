@@ -17,6 +17,8 @@ from tests.support.waiting import until
 from ..conftest import World
 from ..server.dialects import by_steps
 
+pytestmark = pytest.mark.ci
+
 NODES = slices.LARGE * 2
 
 

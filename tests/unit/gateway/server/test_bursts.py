@@ -55,6 +55,7 @@ async def test_the_first_query_for_a_topic_is_parked_and_leaves_nothing_behind(w
     assert slots.taken == 0
 
 
+@pytest.mark.ci
 async def test_a_query_that_waits_for_its_turn_is_no_idle_connection(world: World) -> None:
     world.role.door.limits = Limits(idle_timeout_s=10.0)
     burst = [sending(world, WATCH) for _ in range(3 * QUERIES_IN_A_TURN)]

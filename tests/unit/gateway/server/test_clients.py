@@ -57,6 +57,7 @@ async def test_a_connection_that_begins_to_watch_frees_its_place(world: World) -
     assert [await status(first, OTHER), await status(first, WATCH), await status(second, OTHER)] == [200] * 3
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("paths", "statuses"),
     [([OTHER], [429]), ([f"{OTHER}?wait=1m"], [429]), ([READ, READ], [200, 429]), ([READ, WATCH, READ], [200, 200, 200])],

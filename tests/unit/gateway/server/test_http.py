@@ -18,6 +18,8 @@ from tests.support.waiting import until
 
 from ..conftest import Connection, World
 
+pytestmark = pytest.mark.ci
+
 
 async def started(**settings: object) -> World:
     world = World()

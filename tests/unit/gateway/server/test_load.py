@@ -35,6 +35,7 @@ TOO_LONG = {
 }
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("refusal", TOO_LONG)
 async def test_a_long_list_is_refused_by_name_before_it_is_converted(world: World, refusal: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(bodies, "_decode_usual")
@@ -74,6 +75,7 @@ async def test_long_bodies_and_renderings_wait_for_their_turn_and_short_requests
     assert [answer.status for answer in await asyncio.gather(*long)] == [200] * 3
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("method", "path"), [("PUT", "catalog/register"), ("PUT", "agent/service/register"), ("POST", "query")])
 async def test_a_long_body_is_converted_within_its_slice(world: World, method: str, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """If the conversion came in a later turn, the slice would seem unused, and all waiting bodies would follow at once."""
@@ -128,6 +130,7 @@ async def test_a_read_ends_if_its_client_has_closed_and_not_if_it_only_sends_no_
         await until(lambda: ends == ["cancelled"])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("query", ["", "?pretty"])
 async def test_a_long_transaction_is_sent_in_parts_with_the_same_bytes(world: World, query: str, monkeypatch: pytest.MonkeyPatch) -> None:
     world.hub.apply_all([KeyOperation(KeyVerb.SET, b"t/%d" % number, bytes([number]) * 100_000) for number in range(30)])
@@ -163,6 +166,7 @@ def limit(world: World, **settings) -> None:
     world.role.reload(Limits(), (), read_only=False)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("method", "target"), [("GET", "/v1/catalog/nodes?stale"), ("GET", "/v1/kv/a"), ("PUT", "/v1/kv/a"), ("GET", "/v1/status/leader")]
 )

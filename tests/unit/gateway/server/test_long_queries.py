@@ -10,6 +10,8 @@ from tests.support.waiting import until
 
 from ..conftest import World
 
+pytestmark = pytest.mark.ci
+
 LONG = "x" * 30_000
 
 

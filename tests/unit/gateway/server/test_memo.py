@@ -29,6 +29,7 @@ def test_another_write_with_the_same_headers_is_recognized(known: Memo) -> None:
     )
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "data",
     [

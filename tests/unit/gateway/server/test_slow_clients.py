@@ -25,6 +25,8 @@ from tests.support.waiting import until
 from ..conftest import World
 from .refusals import refused
 
+pytestmark = pytest.mark.ci
+
 REQUESTS = {
     "keep-alive": b"GET /v1/kv/large?raw HTTP/1.1\r\nHost: test\r\n\r\n",
     "close": b"GET /v1/kv/large?raw HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n",

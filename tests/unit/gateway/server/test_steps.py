@@ -21,6 +21,8 @@ from tests.support.waiting import until
 
 from ..conftest import Connection, World
 
+pytestmark = pytest.mark.ci
+
 NODE_FETCH = {"Accept-Language": "*", "Sec-Fetch-Mode": "cors"}
 BROWSER = {"Accept-Language": "en"}
 

@@ -14,6 +14,8 @@ from rostra.gateway.server.memo import MISSES, TRY_EVERY
 from ..conftest import World
 from .dialects import DIALECTS, by_steps, expected, fill, random_target, read_responses
 
+pytestmark = pytest.mark.ci
+
 
 def request_bytes(target: str) -> bytes:
     return f"GET {target} HTTP/1.1\r\nHost: test\r\n\r\n".encode()
@@ -56,7 +58,6 @@ SENDERS = [
 ]
 
 
-@pytest.mark.ci
 async def test_a_write_is_answered_the_same_with_and_without_shortcuts(world: World) -> None:
     fill(world)
     connection = await world.connect()
@@ -123,7 +124,6 @@ async def test_requests_answer_the_same_one_by_one_pipelined_or_in_pieces(world:
     await tearing
 
 
-@pytest.mark.ci
 async def test_thousands_of_requests_in_one_chunk_are_answered_in_order(world: World) -> None:
     fill(world)
     connection = await world.connect()
@@ -158,7 +158,6 @@ async def test_heads_with_a_body_or_an_index_are_not_remembered(world: World) ->
     assert not world.role.door.memo._heads
 
 
-@pytest.mark.ci
 async def test_the_memo_is_bounded(world: World) -> None:
     connection = await world.connect()
     for number in range(1100):

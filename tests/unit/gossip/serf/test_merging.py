@@ -103,6 +103,7 @@ def test_between_two_turns_a_ping_is_answered(member: Member) -> None:
     assert member.turn()
 
 
+@pytest.mark.ci
 def test_a_join_is_done_when_the_last_row_is_in_and_not_before(member: Member) -> None:
     exchange = member.core.join(HOME, NOW)
     member.core.on_stream_answer(exchange, push_pull(map(row, range(2000))), NOW)
@@ -193,6 +194,7 @@ def test_more_push_pulls_than_can_wait_are_refused(member: Member) -> None:
     assert member.core.receive_stream(remote, NOW) is not None
 
 
+@pytest.mark.ci
 def test_a_member_that_said_goodbye_is_never_failed_though_its_row_comes_many_turns_later(member: Member) -> None:
     member.core.receive_stream(push_pull(map(row, range(1000))), NOW)
     member.finish()
@@ -205,6 +207,7 @@ def test_a_member_that_said_goodbye_is_never_failed_though_its_row_comes_many_tu
     assert statuses.count(MemberStatus.LEFT) == 1000
 
 
+@pytest.mark.ci
 def test_what_is_kept_encoded_is_what_is_known(member: Member) -> None:
     """The rows and times for a push-pull are kept up to date with each change, not made from the records."""
     rng = random.Random(3)

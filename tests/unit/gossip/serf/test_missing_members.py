@@ -80,6 +80,7 @@ async def test_a_client_can_force_a_member_to_leave_that_only_the_servers_know(n
         await client.client.force_leave("nobody")
 
 
+@pytest.mark.ci
 async def test_a_report_is_limited(nodes: Nodes) -> None:
     server = await nodes.start("server")
     many = [missing(f"n{number}") for number in range(MAX_MISSING + 1)]

@@ -126,6 +126,7 @@ class TestAnswering:
         bench.hear(query(flags=QueryFlag.NO_BROADCAST))
         assert len(bench.queues.queries) == 0
 
+    @pytest.mark.ci
     @pytest.mark.parametrize(
         ("filters", "is_meant"),
         [

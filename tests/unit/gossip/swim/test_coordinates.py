@@ -59,6 +59,7 @@ def test_the_median_of_three_round_trips_counts() -> None:
     assert spiky.coordinate == calm.coordinate
 
 
+@pytest.mark.ci
 def test_distances_learned_by_probing_approach_the_round_trips() -> None:
     rng = random.Random(2)
     places = [(rng.uniform(0, 0.05), rng.uniform(0, 0.05)) for _ in range(8)]

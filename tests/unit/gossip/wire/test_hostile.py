@@ -102,6 +102,7 @@ def test_a_datagram_of_very_many_messages_is_cut_off() -> None:
     assert Reason.OVERSIZED in [error.reason for error in packet.refused]
 
 
+@pytest.mark.ci
 def test_a_decompression_bomb_is_cut_off_also_when_it_is_split() -> None:
     bomb = compress_message(b"\x08" + bytes(limits.PACKET_EXPANDED_BYTES))
     assert len(bomb) < 2000

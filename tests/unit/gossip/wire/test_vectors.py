@@ -131,6 +131,7 @@ def check_serf(payload: bytes, expected: dict[str, Any]) -> None:
 
 @pytest.mark.parametrize("vector", vectors("udp"), ids=lambda vector: vector["id"])
 class TestDatagrams:
+    @pytest.mark.ci
     def test_it_decodes_to_what_was_seen(self, vector: dict[str, Any]) -> None:
         packet = decode_packet(envelope(vector).open_packet(bytes.fromhex(vector["hex"])))
         assert packet.refused == []
@@ -139,6 +140,7 @@ class TestDatagrams:
         for message, want in zip(packet.messages, expected, strict=True):
             check_message(message, want)
 
+    @pytest.mark.ci
     def test_its_messages_encode_to_the_very_same_bytes(self, vector: dict[str, Any]) -> None:
         packet = decode_packet(envelope(vector).open_packet(bytes.fromhex(vector["hex"])))
         if vector["origin"] != "captured":
@@ -146,6 +148,7 @@ class TestDatagrams:
         plain_parts = raw_parts(envelope(vector).open_packet(bytes.fromhex(vector["hex"])))
         assert [encode_message(message) for message in packet.messages] == plain_parts
 
+    @pytest.mark.ci
     def test_it_encodes_to_an_equivalent_packet(self, vector: dict[str, Any]) -> None:
         outer = envelope(vector)
         packet = decode_packet(outer.open_packet(bytes.fromhex(vector["hex"])))
@@ -155,6 +158,7 @@ class TestDatagrams:
                 again = outer.seal_packet(encode_packet(parts, compress=compress, checksum=checksum))
                 assert decode_packet(outer.open_packet(again)) == packet
 
+    @pytest.mark.ci
     def test_serf_messages_encode_to_the_very_same_bytes(self, vector: dict[str, Any]) -> None:
         for message in decode_packet(envelope(vector).open_packet(bytes.fromhex(vector["hex"]))).messages:
             if isinstance(message, User):
@@ -214,6 +218,7 @@ def check_push_pull(message: PushPull, expected: dict[str, Any]) -> None:
     assert used == body["Events"]["used"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("vector", vectors("tcp"), ids=lambda vector: vector["id"])
 @pytest.mark.parametrize("chunk", [1, 7, 100_000], ids=lambda chunk: f"{chunk}_bytes_at_a_time")
 def test_a_stream_decodes_to_what_was_seen_however_it_arrives(vector: dict[str, Any], chunk: int) -> None:
@@ -228,6 +233,7 @@ def test_a_stream_decodes_to_what_was_seen_however_it_arrives(vector: dict[str, 
             assert as_decoded(message) == without_empty(expected["body"])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("vector", vectors("tcp"), ids=lambda vector: vector["id"])
 @pytest.mark.parametrize("compress", [False, True], ids=["plain", "compressed"])
 def test_a_stream_encodes_to_an_equivalent_one(vector: dict[str, Any], compress: bool) -> None:
@@ -263,6 +269,7 @@ def lzw_plain(vector: dict[str, Any]) -> bytes:
     return bytes((i * i * 31 + i * 7 + (i >> 8) * 13) & 255 for i in range(vector["plain_len"]))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("vector", VECTORS["codec"]["lzw"], ids=lambda vector: f"{len(lzw_plain(vector))}_bytes")
 def test_lzw_is_gos_byte_for_byte(vector: dict[str, Any]) -> None:
     plain_bytes = lzw_plain(vector)

@@ -169,6 +169,7 @@ def test_lzw_is_inverse(data: bytes) -> None:
         assert lzw.decompress(lzw.compress(data, leading_clear=leading_clear), len(data)) == data
 
 
+@pytest.mark.ci
 def test_lzw_is_inverse_where_its_table_fills_up() -> None:
     for size in range(3830, 3850):  # around the first clear of data that never repeats a pair soon
         data = bytes((index * index * 31 + index * 7) >> 3 & 255 for index in range(size))

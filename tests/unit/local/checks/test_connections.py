@@ -278,6 +278,7 @@ async def test_h2ping_is_critical_for_everything_else(frames: list[bytes]) -> No
         assert (await h2ping(port)).status is CRITICAL
 
 
+@pytest.mark.ci
 async def test_h2ping_is_critical_when_nothing_comes_back() -> None:
     async with serving(speaking(frame(SETTINGS))) as port:
         assert await h2ping(port, timeout_s=1.0) == Outcome(CRITICAL, f"HTTP2 ping localhost:{port}: i/o timeout")
@@ -342,6 +343,7 @@ async def test_grpc_sees_at_once_that_a_server_is_back() -> None:
         await server.stop(0)
 
 
+@pytest.mark.ci
 async def test_grpc_over_tls_verifies_unless_told_otherwise(certificate: tuple[Path, Path]) -> None:
     credentials = grpc.ssl_server_credentials([(certificate[1].read_bytes(), certificate[0].read_bytes())])
     async with grpc_server(credentials) as port:
@@ -350,6 +352,7 @@ async def test_grpc_over_tls_verifies_unless_told_otherwise(certificate: tuple[P
         assert (await ask(f"127.0.0.1:{port}/bad", grpc_use_tls=True, tls_skip_verify=True)).output.startswith("gRPC application")
 
 
+@pytest.mark.ci
 async def test_grpc_without_verification_takes_any_certificate(old_certificate: tuple[Path, Path]) -> None:
     """Expired, signed by itself, and of another host."""
     credentials = grpc.ssl_server_credentials([(old_certificate[1].read_bytes(), old_certificate[0].read_bytes())])
@@ -359,6 +362,7 @@ async def test_grpc_without_verification_takes_any_certificate(old_certificate: 
         assert (outcome.status, "failed to verify certificate" in outcome.output) == (CRITICAL, True)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("variable", ["SSL_CERT_FILE", "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"])
 async def test_grpc_trusts_the_authorities_of_the_system_and_of_grpc(
     variable: str, certificate: tuple[Path, Path], monkeypatch: pytest.MonkeyPatch

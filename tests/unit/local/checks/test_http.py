@@ -59,6 +59,7 @@ async def test_the_body_is_shown_as_far_as_it_came(answer: bytes, body: str) -> 
         assert outcome == Outcome(PASSING, f"HTTP GET http://127.0.0.1:{port}/: 200 OK Output: {body}")
 
 
+@pytest.mark.ci
 async def test_a_body_that_hangs_is_shown_as_far_as_it_came() -> None:
     async with answering(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc", then_hangs=True) as port:
         outcome = await check(f"http://127.0.0.1:{port}/", timeout_s=1.0)
@@ -153,6 +154,7 @@ async def test_a_head_without_end_is_not_read_to_its_end() -> None:
     assert outcome.output.endswith(f"the head of the response is longer than {MAX_HEAD} bytes")
 
 
+@pytest.mark.ci
 async def test_nobody_there_and_nobody_answering_are_critical_and_told_apart() -> None:
     with closed_port() as port:
         refused = f'Get "http://127.0.0.1:{port}/": dial tcp 127.0.0.1:{port}: connect: connection refused'
@@ -285,6 +287,7 @@ async def test_a_certificate_is_verified_unless_told_otherwise(server_tls: Any) 
         assert (await check(f"https://localhost:{port}/", tls_skip_verify=True)).status is PASSING
 
 
+@pytest.mark.ci
 async def test_tls_with_one_who_does_not_speak_it_is_critical() -> None:
     async with answering(OK) as port:
         outcome = await check(f"https://127.0.0.1:{port}/", timeout_s=1.0)

@@ -19,7 +19,7 @@ from .conftest import make_certificate
 from .servers import OK, ponging, serving
 
 PASSING, CRITICAL = HealthStatus.PASSING, HealthStatus.CRITICAL
-pytestmark = pytest.mark.parametrize("kind", ["http", "tcp", "h2ping"])
+pytestmark = [pytest.mark.ci, pytest.mark.parametrize("kind", ["http", "tcp", "h2ping"])]
 
 
 @contextlib.asynccontextmanager

@@ -74,6 +74,7 @@ async def test_a_script_that_says_more_than_a_pipe_holds_is_not_held_up() -> Non
     assert outcome == Outcome(WARNING, "Captured 10 of 3000000 bytes\n...\nxxxxxxxxxx")
 
 
+@pytest.mark.ci
 async def test_a_script_whose_time_is_over_is_killed_with_all_that_it_started(tmp_path: Path) -> None:
     limits = iter([("500ms", 0.5), ("5s", 5.0), ("50s", 50.0)])
     while not (tmp_path / "child").exists():  # on a busy machine the shell may not have come so far by then
@@ -84,6 +85,7 @@ async def test_a_script_whose_time_is_over_is_killed_with_all_that_it_started(tm
     eventually(lambda: has_ended(child), 10.0, "what it started is gone, too")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("output", ["", ">&- 2>&-"])
 async def test_what_a_script_leaves_running_is_ended_and_does_not_change_its_result(tmp_path: Path, output: str) -> None:
     outcome = await sh(f"sleep 1000 {output} & echo $! > {tmp_path}/child; echo done")
@@ -109,6 +111,7 @@ async def test_an_agent_that_is_the_first_process_of_a_container_keeps_no_zombie
         prctl(PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("number", [errno.ENOSYS, errno.EPERM])
 def test_scripts_run_where_the_system_has_no_pidfd_open(number: int, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: Any) -> int:
@@ -151,6 +154,7 @@ async def test_runs_leave_nothing_open_and_no_zombies() -> None:
     assert set(zombies()) <= set(ended)
 
 
+@pytest.mark.ci
 async def test_scripts_run_beside_each_other(tmp_path: Path) -> None:
     met = f"touch {tmp_path}/$$; until [ $(ls {tmp_path} | wc -l) = 20 ]; do sleep 0.1; done"
     outcomes = await asyncio.gather(*(sh(met) for _ in range(20)))
@@ -186,6 +190,7 @@ def systemctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("name", "outcome"),
     [
@@ -320,6 +325,7 @@ async def test_an_engine_that_cannot_be_reached_in_that_way_is_named(host: str, 
     assert (outcome.status, f'DOCKER_HOST is "{host}": only unix://PATH' in outcome.output) == (CRITICAL, True)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("container", "output"),
     [

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
@@ -63,6 +64,7 @@ def test_a_ttl_check_is_left_to_its_program() -> None:
     assert not state_with(replace(check(), definition=CheckDefinition(ttl_s=5))).checks
 
 
+@pytest.mark.ci
 def test_a_check_beyond_the_limit_says_so_and_gets_the_next_free_place() -> None:
     state, checks = ExternalState(300.0, 10), [*(check(str(number)) for number in range(2000)), check(interval_s=0.01)]
     assert len(state.set_node("db", checks, 0)) == 2000

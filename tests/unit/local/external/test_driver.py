@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.core import transactions
@@ -128,6 +129,7 @@ async def test_a_late_result_does_not_bring_back_a_deleted_check() -> None:
     assert servers.statuses == []
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_runner_that_gossip_had_failed_writes_no_result_from_that_time() -> None:
     servers = Servers(replace(PORT, definition=replace(PORT.definition, interval_s=5, failures_before_critical=100)))

@@ -16,6 +16,7 @@ def hurried(count, interval_s):
     return schedule
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("count", "answer_s"), [(2000, 0.01), (300, 0.04), (500, 0.0)])
 def test_no_request_waits_a_second_and_the_rate_stays_low(count, answer_s):
     schedule, waiting, free_at, starts = hurried(count, 60), deque(), 0, []

@@ -175,6 +175,7 @@ async def test_a_container_that_cannot_be_inspected_is_a_warning_until_it_can(en
         await until(seen.has(a="passing"))
 
 
+@pytest.mark.ci
 async def test_after_a_broken_stream_all_are_inspected_again(engine: RecordedEngine, folder: Path) -> None:
     async with following(engine, folder) as seen:
         engine.streams.pop().transport.abort()
@@ -210,6 +211,7 @@ async def test_a_docker_that_has_closed_its_socket_is_heard_to_the_end(
         assert "dial unix" in seen.failure
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("status", [200, 500])
 async def test_a_late_inspection_does_not_bring_back_a_dead_container(engine: RecordedEngine, folder: Path, status: int) -> None:
     async with following(engine, folder) as seen:
@@ -226,6 +228,7 @@ async def test_a_late_inspection_does_not_bring_back_a_dead_container(engine: Re
         assert "a" not in seen.lists[-1]
 
 
+@pytest.mark.ci
 async def test_in_a_silence_a_closed_port_is_critical_until_the_engine_is_back(
     engine: RecordedEngine, folder: Path, ports: dict[str, socket.socket]
 ) -> None:
@@ -256,6 +259,7 @@ async def test_an_agent_in_a_container_does_not_take_its_address_for_the_machine
         assert found["host"].endswith("192.0.2.3 is not the machine's, but that of the container agent")
 
 
+@pytest.mark.ci
 async def test_a_udp_port_is_closed_only_if_the_machine_says_so(ports: dict[str, socket.socket], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rostra.local.sources.container_reach.CONNECT_S", stretched(0.5))
     ports["a"].listen()

@@ -257,6 +257,7 @@ async def test_a_source_that_raises_is_started_again() -> None:
         assert (life.source.starts, present()) == (2, {"source_silent": "KeyError: 'Id'"})
 
 
+@pytest.mark.ci
 async def test_maintenance_and_heartbeats_survive_a_restart_only_with_their_instance(tmp_path: Path) -> None:
     timed = Group("box t", [(Service("t", "web"), [Check("", "beat", "beat", definition=CheckDefinition(ttl_s=1000.0))])])
     async with living(folder=tmp_path) as life:

@@ -69,6 +69,7 @@ async def test_a_state_is_for_one_method_client_and_secret_and_for_ten_minutes(c
     assert company.asked("/token") == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("claims", "config", "problem"),
     [
@@ -118,6 +119,7 @@ async def test_user_info_adds_absent_claims_of_the_same_person_or_ends_the_login
     assert (await company.finish(state)).identity["list"] == {}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("page", "problem"),
     [
@@ -224,6 +226,7 @@ async def test_claims_of_refused_user_info_match_no_selector(company: Company, c
         company.server(OIDCDisableUserInfo="false")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("own", "info", "name", "is_seen_by_rules"),
     [

@@ -10,6 +10,8 @@ from rostra.catalog.acl.logins import service
 from rostra.errors import Busy, PermissionDenied
 from tests.unit.catalog.conftest import World
 
+pytestmark = pytest.mark.ci
+
 
 async def test_an_address_is_limited_but_not_a_gateway_in_the_same_process(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(service, "FAILURES_PER_S", 1e-6)

@@ -145,6 +145,7 @@ async def test_keys_are_asked_for_by_their_media_type_and_may_follow_an_interim_
     await Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys")).verify(signed())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
 async def test_redirects_are_followed_also_to_https(provider: Provider, clock: Clock, tmp_path: Path, status: int) -> None:
     async with started(tmp_path) as secure:

@@ -148,6 +148,7 @@ async def test_an_expanded_token_has_its_policies_and_roles_but_no_secret_for_a_
         assert [(token["Name"], token["SecretID"]) for token in listed] == [("n1", secret)]
 
 
+@pytest.mark.ci
 async def test_a_token_can_wait_for_its_own_change(guarded: World) -> None:
     token = await made(guarded, "token", "{}")
     own = {"X-Consul-Token": token["SecretID"]}

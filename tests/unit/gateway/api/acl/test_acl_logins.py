@@ -40,6 +40,7 @@ async def test_a_login_makes_a_token_that_a_logout_removes(guarded: World) -> No
     assert await ask(guarded, "POST", "acl/logout", token=made["SecretID"]) == (403, "Permission denied")
 
 
+@pytest.mark.ci
 async def test_a_login_can_give_policies_and_templated_policies(guarded: World) -> None:
     await ask(guarded, "PUT", "acl/auth-method", METHOD)
     await ask(guarded, "PUT", "acl/policy", {"Name": "Keys", "Rules": KEYS})
@@ -59,6 +60,7 @@ async def test_a_login_can_give_policies_and_templated_policies(guarded: World) 
     assert answers == [{**asked[0], "Allow": True}, {**asked[1], "Allow": False}]
 
 
+@pytest.mark.ci
 async def test_a_program_that_fails_too_often_is_refused_but_good_credentials_from_its_address_pass(guarded: World) -> None:
     await ask(guarded, "PUT", "acl/auth-method", METHOD)
     await ask(guarded, "PUT", "acl/binding-rule", {"AuthMethod": "sso", "BindType": "service", "BindName": "${value.user}"})
@@ -93,6 +95,7 @@ async def test_a_stored_rule_that_cannot_be_read_grants_nothing_and_the_others_s
     assert caplog.messages.count("binding rule ignored: its selector is invalid") == 1
 
 
+@pytest.mark.ci
 async def test_an_auth_method_without_a_limit_for_its_tokens_is_warned_about(guarded: World) -> None:
     answer = await guarded.put("/v1/acl/auth-method", json.dumps({**METHOD, "MaxTokenTTL": ""}))
     assert "has no MaxTokenTTL" in answer.headers["x-rostra-warning"]

@@ -34,6 +34,7 @@ def lifetime(token: dict[str, str]) -> timedelta:
     return datetime.fromisoformat(token["ExpirationTime"]) - datetime.fromisoformat(token["CreateTime"])
 
 
+@pytest.mark.ci
 async def test_a_token_has_a_name_and_an_end_also_if_the_method_sets_none(guarded: World, company: Company) -> None:
     await create(guarded, company)
     token = await log_in(guarded, company, email="ada@example.org", email_verified=True)
@@ -44,6 +45,7 @@ async def test_a_token_has_a_name_and_an_end_also_if_the_method_sets_none(guarde
     assert (token["Name"], lifetime(token)) == ("user 7", timedelta(minutes=5))
 
 
+@pytest.mark.ci
 async def test_a_refusal_by_the_rules_is_counted_and_logged_with_the_names_of_the_claims(
     guarded: World, company: Company, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -67,6 +69,7 @@ async def test_a_thousand_groups_are_read_and_a_list_that_is_left_out_is_named(g
     assert refused == (403, 'Permission denied: claim "groups" cannot be read: the token only names another source for it')
 
 
+@pytest.mark.ci
 async def test_neither_a_format_nor_an_update_makes_a_token_that_of_another_person(guarded: World, company: Company) -> None:
     await create(guarded, company, Config=company.config(ClaimMappings={"/email": "mail"}), TokenNameFormat="by ${value.mail}")
     for verified, name in ((True, "by a\ufffdb"), (None, "by a\ufffdb"), (False, "7")):
@@ -90,6 +93,7 @@ async def test_the_two_kinds_of_login_do_not_take_each_others_methods(guarded: W
     assert (status, "takes no bearer token" in text) == (403, True)
 
 
+@pytest.mark.ci
 async def test_wrong_input_is_named_and_failures_are_limited(guarded: World, company: Company) -> None:
     for name in ("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs"):
         refused = await ask(guarded, "PUT", "acl/auth-method", {"Name": "m", "Type": "oidc", "Config": company.config(**{name: ""})})

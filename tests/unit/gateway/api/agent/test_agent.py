@@ -81,6 +81,7 @@ async def test_a_service_is_registered_with_its_checks_in_either_spelling(world:
     assert (replaced, token) == (True, "t")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("query", "replaces"),
     [("", False), ("?replace-existing-checks", True), ("?replace-existing-checks=true", True), ("?replace-existing-checks=false", False),
@@ -96,6 +97,7 @@ async def test_an_empty_check_is_none(world: World) -> None:
     assert world.agent.calls[-1][2] == ()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("body", "text"),
     [
@@ -129,6 +131,7 @@ async def test_services_and_checks_are_shown_by_id(world: World) -> None:
     )
 
 
+@pytest.mark.ci
 async def test_thousands_of_services_are_shown_a_slice_at_a_time(world: World) -> None:
     world.agent.services = {f"s{number:05}": Service(f"s{number:05}", "<web>", tags=("a",)) for number in range(5000)}
     turns = 0
@@ -189,6 +192,7 @@ async def test_maintenance_needs_to_know_whether_on_or_off(world: World) -> None
 PROMETHEUS = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.2"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("accept", "content_type"),
     [
@@ -204,6 +208,7 @@ async def test_prometheus_gets_its_format_by_what_it_accepts(world: World, accep
     assert (await world.get("/v1/agent/metrics", {"Accept": accept})).headers["content-type"] == content_type
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("accept", "is_text"), [("text/plain", True), ("text/plain, */*", True), ("application/json, text/plain, */*", False), ("*/*", False)]
 )
@@ -328,6 +333,7 @@ async def test_a_client_that_leaves_a_stream_ends_it(world: World) -> None:
     await asyncio.wait_for(ended.wait(), 60)
 
 
+@pytest.mark.ci
 async def test_the_version_is_told(world: World) -> None:
     versions = {"HumanVersion": f"1.22.0+rostra.{VERSION}", "RostraVersion": VERSION}
     assert (await world.get("/v1/agent/version")).json == {"SHA": "", "BuildDate": "0001-01-01T00:00:00Z", "FIPS": "", **versions}
@@ -344,6 +350,7 @@ async def test_versions_name_the_consul_that_rostra_follows_and_leave_other_memb
     assert answer["DebugConfig"]["AdvertiseAddrLAN"] == answer["Member"]["Addr"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "path",
     [

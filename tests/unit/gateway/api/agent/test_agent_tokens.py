@@ -10,6 +10,8 @@ import pytest
 from ...conftest import World
 from ...guarded import guarded_gateway
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.fixture
 async def guarded(tmp_path: Path) -> AsyncIterator[World]:

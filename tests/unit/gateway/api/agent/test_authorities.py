@@ -55,6 +55,7 @@ async def test_it_lists_each_authority_once_with_the_nodes_issuer_first(issuing:
     assert [(await issuing.get(f"{ROOTS}?{query}")).status for query in ("pem=perhaps", "dc=dc2", "index=x")] == [400, 400, 400]
 
 
+@pytest.mark.ci
 async def test_a_blocking_query_ends_when_the_list_changes(issuing: World, folder: AdmissionFolder) -> None:
     replace_file(folder.authority, OLD.certificate)
     index = (await issuing.get(ROOTS)).index

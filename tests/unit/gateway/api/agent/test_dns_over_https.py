@@ -29,6 +29,7 @@ async def test_both_methods_hand_the_message_on_and_say_for_how_long_the_answer_
     assert world.dns.asked == [(QUESTION, "127.0.0.1")] * 2
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("method", "target", "body", "headers", "status", "word"),
     [

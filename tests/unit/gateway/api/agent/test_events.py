@@ -31,6 +31,7 @@ async def test_an_event_is_fired_and_listed(world: World) -> None:
     assert (await world.get("/v1/event/list?name=other")).json == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("target", "status", "text"),
     [

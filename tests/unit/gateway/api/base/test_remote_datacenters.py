@@ -101,12 +101,14 @@ async def test_the_datacenters_are_listed_nearest_first(there: World) -> None:
     assert (await shown(there, "/v1/catalog/datacenters")) == ["dc1", "dc2"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", [*READS, "/v1/status/leader", "/v1/status/peers"])
 async def test_without_a_way_there_it_says_so_in_consul_s_words(there: World, path: str) -> None:
     answer = await there.get(f"{path}?dc=dc9")
     assert (answer.status, answer.text) == (500, "No path to datacenter")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", READS)
 async def test_bad_parameters_are_refused_for_any_datacenter(there: World, path: str) -> None:
     assert (await there.get(f"{path}?dc=dc2&index=x")).status == 400

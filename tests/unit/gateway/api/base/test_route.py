@@ -29,12 +29,14 @@ def test_no_route_hides_another():
     assert all(TABLE.route(route.method, route.path) is route for route in TABLE.routes)
 
 
+@pytest.mark.ci
 def test_each_route_is_found_by_the_first_request_of_an_agent():
     for route in TABLE.routes:
         fresh, _ = build_table(MagicMock(), GatewaySettings())
         assert fresh.route(route.method, route.path).summary == route.summary
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("route", [route for route in TABLE.routes if check_namespace in route.checks], ids=lambda route: route.summary)
 async def test_the_checks_of_a_route_come_first_on_every_way(route):
     request = Request(route.method, parameters=Parameters("ns=other"))

@@ -49,6 +49,7 @@ async def test_strings_are_escaped_as_go_escapes_them(world: World) -> None:
     assert '"Node":"\\u003ca\\u003e\\u0026\\u2028"' in (await world.get("/v1/catalog/nodes")).text
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("target", "expected"),
     [
@@ -69,6 +70,7 @@ async def test_nothing_is_null_or_an_empty_list_as_in_consul(world: World, targe
     assert answer.index >= 1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("target", "text"),
     [

@@ -9,6 +9,8 @@ import pytest
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.errors import Conflict, NoLeader, Timeout, Unavailable, Unsupported
 
+pytestmark = pytest.mark.ci
+
 PATH = "/v1/catalog/maintenance/"
 
 

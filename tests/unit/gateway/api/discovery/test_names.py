@@ -25,6 +25,7 @@ async def test_every_route_that_takes_a_name_takes_this_one_without_a_redirect(w
             assert answer.status != 405, f"{route.method} {target}"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", NAMES)
 async def test_such_a_service_is_found_and_removed_as_the_command_line_asks(world: World, name: str) -> None:
     world.agent.services[name] = Service(name, name)

@@ -11,6 +11,8 @@ from rostra.common.model.catalog import Node, Registration, Service
 from ...conftest import World
 from ...reads.blocking import block, still_blocked
 
+pytestmark = pytest.mark.ci
+
 
 def fill(world: World) -> None:
     for node, env, service in (

@@ -66,6 +66,7 @@ async def test_a_definition_keeps_what_consul_keeps_and_shows_a_ttl_in_nanosecon
     assert shown in (await world.get("/v1/health/node/n1")).text
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("given", "kept_s"),
     [('"1m30s"', 90.0), ("10000000000", 10.0), ("1e10", 10.0), ("15", 0.001), ('"10us"', 0.001), ("1.5", 0.001), ("-1", 0.0), ('""', 0.0),
@@ -79,6 +80,7 @@ async def test_durations_are_text_or_nanoseconds_of_any_length(world: World, giv
     assert command.checks[0].definition.interval_s == kept_s
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("given", "problem"),
     [("10", 'missing unit in duration "10"'), ("1h1", 'missing unit in duration "1h1"'), ("1d", 'unknown unit "d" in duration "1d"'),
@@ -95,6 +97,7 @@ async def test_a_check_without_a_state_is_critical(world: World) -> None:
     assert '"Status":"critical"' in (await world.get("/v1/health/node/n1")).text
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("given", "kept"),
     [
@@ -116,6 +119,7 @@ async def test_weights_that_no_agent_takes_are_the_default_in_the_catalog(world:
     assert command.service.weights == kept
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", [REGISTER, DEREGISTER])
 @pytest.mark.parametrize(
     ("body", "text"),
@@ -141,6 +145,7 @@ async def test_bad_bodies_are_400_and_change_nothing(world: World, path: str, bo
     assert world.hub.commands == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("body", "text"),
     [

@@ -27,6 +27,7 @@ async def test_the_index_of_an_unchanged_prefix_stays(world, form):
             await index_of(world, f"jobs/0?{form}")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("form", ["raw", "recurse", "keys"])
 async def test_the_index_of_a_missing_key_does_not_fall_after_its_folder_is_deleted(world, form):
     await world.put("/v1/kv/folder/a", b"")

@@ -18,6 +18,8 @@ from tests.support.waiting import until
 from ...conftest import World
 from .blocking import answered, parked
 
+pytestmark = pytest.mark.ci
+
 NAMES = [
     b"a",
     b"a/b",

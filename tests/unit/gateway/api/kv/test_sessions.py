@@ -55,6 +55,7 @@ async def test_a_query_wakes_for_its_own_session(world: World) -> None:
     assert (await answered(connection)).json == []
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("method", "target", "status", "text"),
     [
@@ -76,11 +77,13 @@ async def test_bad_requests_are_refused_as_in_consul(world: World, method: str, 
     assert (answer.status, answer.text) == (status, text)
 
 
+@pytest.mark.ci
 async def test_a_session_needs_its_node(world: World) -> None:
     answer = await world.put("/v1/session/create")
     assert (answer.status, answer.text) == (500, "Missing node registration")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("given", "stored_s"),
     [

@@ -77,6 +77,7 @@ async def test_a_node_of_another_datacenter_shows_it(world: World, dc2) -> None:
         assert found["Results"][0]["Node"]["Datacenter"] == datacenter
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("body", "status", "text"),
     [
@@ -95,6 +96,7 @@ async def test_a_bad_body_is_refused_with_its_fault(world: World, body: bytes, s
     assert (answer.status, answer.text) == (status, text)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("fields", "stored"),
     [

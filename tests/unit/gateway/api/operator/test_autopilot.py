@@ -34,6 +34,7 @@ async def test_it_is_replaced_as_a_whole(world: World) -> None:
     assert (found.cleanup_dead_servers, found.last_contact_threshold_s, found.min_quorum, found.max_trailing_logs) == (False, 1.0, 3, 0)
 
 
+@pytest.mark.ci
 async def test_with_cas_it_is_changed_only_where_it_is_the_one_that_was_read(world: World) -> None:
     assert (await world.put(f"{PATH}?cas=2", json.dumps({"MinQuorum": 3}))).text == "false"
     assert world.autopilot.configuration.min_quorum == 0
@@ -51,6 +52,7 @@ async def test_cas_and_numbers_go_up_to_what_consul_s_clients_can_send(world: Wo
     assert (refused.status, refused.text.rpartition(": ")[2]) == (400, "value out of range")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("body", "named"),
     [

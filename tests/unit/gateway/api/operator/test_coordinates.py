@@ -44,6 +44,7 @@ async def test_a_node_that_is_not_registered_is_passed_over(world: World) -> Non
     assert (await world.get("/v1/coordinate/node/ghost")).status == 404
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("sent", "status", "text"),
     [

@@ -45,6 +45,7 @@ async def test_a_pool_that_is_not_encrypted_says_so(world: World) -> None:
     assert (answer.status, answer.text) == (500, "1 error occurred:\n\t* dc1 (LAN) error: the pool is not encrypted\n\n")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("method", "query", "body", "text"),
     [

@@ -43,6 +43,7 @@ async def test_of_several_stores_of_one_node_one_has_to_be_named(world: World) -
     assert [member.store_id for member in world.raft.members] == ["store-1", "store-2", "store-3"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("query", "status", "text"),
     [

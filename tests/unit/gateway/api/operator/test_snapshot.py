@@ -38,6 +38,7 @@ async def test_it_is_as_fresh_as_asked(world: World, query: str, consistency: Co
     assert world.snapshots.consistency is consistency
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("query", "agent", "is_consuls"), [("", "", False), ("", "curl", True), ("?format=consul", "", True), ("?format=rostra", "curl", False)]
 )
@@ -74,6 +75,7 @@ async def test_a_file_that_is_cut_short_does_not_look_whole(world: World) -> Non
         await world.get("/v1/snapshot")
 
 
+@pytest.mark.ci
 async def test_a_body_is_taken_beyond_the_limit_of_others(world: World) -> None:
     assert len(LARGE) > 2 * Limits().body_bytes
     answer = await world.put("/v1/snapshot", LARGE)

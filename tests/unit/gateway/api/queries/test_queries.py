@@ -85,6 +85,7 @@ async def test_field_names_match_in_any_case(world: World) -> None:
     assert (stored.service.failover, stored.dns_ttl) == (QueryFailover(1), "5s")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("body", "text"),
     [
@@ -122,6 +123,7 @@ async def test_refusals_have_consuls_status(world: World) -> None:
     assert [answers[5].text, answers[8].text, answers[9].text] == ["Query not found", "No path to datacenter", "No path to datacenter"]
 
 
+@pytest.mark.ci
 async def test_methods_depend_on_what_follows_the_name(world: World) -> None:
     assert (await world.ask("PUT", "/v1/query/q/execute", "{}")).headers["allow"] == "OPTIONS,GET"
     assert (await world.ask("POST", "/v1/query/q")).headers["allow"] == "OPTIONS,GET,PUT,DELETE"

@@ -3,14 +3,10 @@
 import subprocess
 import sys
 
-import pytest
-
 from rostra.agent.config import load
 from tests.process.pages.page import steps
 
 from .deploy_files import DEPLOY, SPLIT, documents
-
-pytestmark = pytest.mark.ci
 
 SERVICES = documents(SPLIT)[0]["services"]
 OWN_ADDRESS = '{{ GetInterfaceIP "eth0" }}'

@@ -30,8 +30,6 @@ from rostra.version import VERSION
 
 from .deploy_files import DEPLOY, SPLIT, documents
 
-pytestmark = pytest.mark.ci
-
 COMPOSE = sorted((DEPLOY / "docker").glob("compose*.yaml"))
 MACHINE = DEPLOY / "docker" / "compose-machine.yaml"
 REPLICAS = DEPLOY / "docker" / "compose-replicas.yaml"

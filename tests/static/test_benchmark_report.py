@@ -20,8 +20,6 @@ import pytest
 
 from rostra.consensus.core.timing import MAX_DELAY_S
 
-pytestmark = pytest.mark.ci
-
 TIMES = "\N{MULTIPLICATION SIGN}"
 ROOT = Path(__file__).parents[2]
 
