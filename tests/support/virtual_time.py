@@ -15,7 +15,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from concurrent.futures import Executor
 from contextlib import contextmanager
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, Final, TypeVar, TypeVarTuple
 
 from rostra.common import disk_threads
@@ -144,8 +144,9 @@ def stopped_clock() -> Iterator[Callable[[float], None]]:
         yield move
     finally:
         del _stopped[loop]
-        ahead_s = now - asyncio.BaseEventLoop.time(loop)
-        setattr(loop, "time", lambda: asyncio.BaseEventLoop.time(loop) + ahead_s)
+        running = partial(type(loop).time, loop)
+        ahead_s = now - running()
+        setattr(loop, "time", lambda: running() + ahead_s)
 
 
 async def skip(seconds: float) -> None:
