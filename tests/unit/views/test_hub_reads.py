@@ -241,7 +241,7 @@ async def test_without_a_leader_reads_wait_for_the_hold_time_and_are_then_refuse
 
 async def test_a_read_that_waits_is_answered_when_a_leader_comes_back_in_time(world: World) -> None:
     catalog = await world.add_catalog()
-    hub = await world.add_hub(hold_s=5.0)
+    hub = await world.add_hub()
     world.cluster.leader = False
     read = asyncio.create_task(hub.read([NODES], DEFAULT))
     await until(lambda: len(catalog.barriers) == 1)

@@ -197,15 +197,16 @@ async def test_a_refusal_is_the_catalog_s_own_error(world: World) -> None:
 
 async def test_a_write_that_no_catalog_took_says_no_leader(world: World) -> None:
     catalog = await world.add_catalog()
-    hub = await world.add_hub(hold_s=0.2)
+    hub = await world.add_hub(hold_s=60.0)
     catalog.write_error = NOT_READY
-    for _ in range(50):  # on a busy machine, the time can be up during the first attempt
-        catalog.request_ids.clear()
-        with pytest.raises((NoLeader, UnknownOutcome)) as fate:
-            await hub.write(registration("n1"))
-        if isinstance(fate.value, NoLeader) and len(catalog.request_ids) > 1:
-            return
-    pytest.fail("no write was tried again, and then refused with NoLeader")
+    write = asyncio.create_task(hub.write(registration("n1")))
+    while len(catalog.request_ids) < 2 or not hub._write_driver._writes.queued:  # the time must end between two attempts
+        assert not write.done()
+        await asyncio.sleep(0)
+    with stopped_clock() as move:
+        move(120.0)
+    with pytest.raises(NoLeader):
+        await write
 
 
 async def test_a_write_that_waits_for_a_leader_is_done_when_one_comes(world: World) -> None:
@@ -220,10 +221,14 @@ async def test_a_write_that_waits_for_a_leader_is_done_when_one_comes(world: Wor
 
 async def test_a_write_whose_fate_was_not_learned_in_time_is_never_reported_as_done(world: World) -> None:
     catalog = await world.add_catalog()
-    hub = await world.add_hub(hold_s=1.0)
+    hub = await world.add_hub(hold_s=60.0)
     catalog.write_gate.clear()
+    write = asyncio.create_task(hub.write(registration("n1")))
+    await until(lambda: hub._write_driver._writes._in_flight)
+    with stopped_clock() as move:
+        move(120.0)
     with pytest.raises(UnknownOutcome):
-        await hub.write(registration("n1"))
+        await write
 
 
 async def test_a_write_without_any_server_says_so(world: World) -> None:
