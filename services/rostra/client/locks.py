@@ -4,8 +4,7 @@ While a lock is held, one task renews its session and another watches its key. T
 renewal was sent; the cluster gives it to others only later. https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions
 
 The session depends on no check, so it outlasts a failed agent. It still ends at once if the agent leaves the cluster, and then the holder
-cannot be told. The lock delay covers this case: the holder gives up before it is over. Servers rely on that lease to release the long
-lock of a dead machine early. They recognise it by the fields of its session (``rostra.catalog.sessions.abandoned``).
+cannot be told. The lock delay covers this case: the holder gives up before it is over.
 
 A caller that gives up first waits for the answer to a write that is on its way. Otherwise the release could overtake the acquire, and the
 end of the session would begin a lock delay.

@@ -3,5 +3,4 @@
 ``servicer``  SessionService; ``election`` is one candidate for a lock
 ``renewals``  keeps the sessions of open streams alive
 ``expiry``    ends sessions that are not renewed; ``timers`` says when, with a ``timer_queue``; pure
-``abandoned`` finds the long locks of dead machines, which ``expiry`` releases early; pure
 """

@@ -17,7 +17,6 @@ from rostra.catalog.sessions.timers import CONSUL_MULTIPLIER, SessionTimers
 from rostra.catalog.store.store import Store
 from rostra.common.model.authors import EXPIRY
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb
 from rostra.common.model.sessions import DestroySession, Session
 from rostra.common.model.topics import NODES, SESSIONS_TOPIC
 from rostra.errors import NotFound, NotLeader, RostraError
@@ -59,8 +58,6 @@ class SessionExpiry:
         """The term in which the timers run; 0: this server does not lead."""
         self._lost_s = 0.0
         """The sum of the times without service. The clock of the timers is behind that of the event loop by so much."""
-        self._releasing: set[str] = set()
-        """Sessions whose abandoned lock is being released. No lock delay follows, so they must not be renewed."""
 
     async def renew(self, session_id: str) -> tuple[Session, float | None]:
         """Starts the time to live of a session again. Returns the session and the seconds until it ends. Raises ``NotFound``, or
@@ -68,7 +65,7 @@ class SessionExpiry:
         await self._be_fresh()
         self.serving_term()
         session = self._driver.state.store.sessions.get(session_id.lower())
-        if session is None or session.id in self._releasing:
+        if session is None:
             raise NotFound(f"Session id '{session_id}' not found")
         return session, self._timers.renew(session, self.now())
 
@@ -111,7 +108,6 @@ class SessionExpiry:
                         await asyncio.sleep(TRY_AGAIN_S)
                     finally:
                         self._term = 0
-                        self._releasing.clear()
                         self._timers.restart()
                         self._others.restart()
                 else:
@@ -137,10 +133,7 @@ class SessionExpiry:
                 self._term, probe_at = term, loop.time() + PROBE_S
                 next_step = self._others.step(self._driver.state.store, term, self.now())
                 overdue = [each for each in overdue if not self._timers.is_running(each)]
-                abandoned = self._timers.abandoned.due(self._driver.state.store, self.now())
-                self._releasing.update(lock.session for lock in abandoned)
                 overdue = await self._end([*overdue, *self._timers.due(self.now())], term)
-                await self._release(abandoned, term)
                 end = min((each for each in (self._timers.next_end, next_step) if each is not None), default=None)
                 if end is None:
                     probe_at = None
@@ -170,17 +163,6 @@ class SessionExpiry:
         while True:
             wake.set()  # also at first: a session may have begun between the first look and the start of this task
             await self._driver.publications.changed((SESSIONS_TOPIC, NODES))
-
-    async def _release(self, locks: list[KeyValue], term: int) -> None:
-        """Releases abandoned locks, and then ends their sessions. If a release fails, that lock gets the usual lock delay."""
-        commands = [KeyOperation(KeyVerb.UNLOCK, lock.key, lock.value, lock.flags, session=lock.session) for lock in locks]
-        writes = [self._writes.write(command, only_in_term=term, author=EXPIRY) for command in commands]
-        for lock, result in zip(locks, await asyncio.gather(*writes, return_exceptions=True), strict=True):
-            if not isinstance(result, BaseException):
-                log.info("lock released: its node has failed and its session is not renewed", extra={"session": lock.session})
-            elif not isinstance(result, RostraError):
-                raise result
-        self._releasing = set(await self._end(sorted(self._releasing), term))
 
     async def _end(self, overdue: list[str], term: int) -> list[str]:
         """Ends these sessions. Returns those that must be tried again."""

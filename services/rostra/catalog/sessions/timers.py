@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from rostra.catalog.sessions.abandoned import AbandonedLocks
 from rostra.catalog.sessions.timer_queue import TimerQueue
 from rostra.catalog.store.session_table import SessionTable
 from rostra.common.durations import parse_duration
@@ -25,7 +24,6 @@ class SessionTimers:
         self._known: set[str] = set()
         self._queue: TimerQueue[str] = TimerQueue()
         self._followed: SessionTable | None = None
-        self.abandoned = AbandonedLocks()
 
     def restart(self) -> None:
         """Forgets all timers, and no longer follows the sessions."""
@@ -34,7 +32,6 @@ class SessionTimers:
         self._followed = None
         self._known.clear()
         self._queue = TimerQueue()
-        self.abandoned = AbandonedLocks()
 
     def follow(self, sessions: SessionTable, now: float) -> None:
         """Starts the timers of new sessions, and forgets those that ended. Looks only at the sessions that changed since the last call,
@@ -46,7 +43,6 @@ class SessionTimers:
             if session is None:
                 self._known.discard(session_id)
                 self._queue.discard(session_id)
-                self.abandoned.forget(session_id)
             elif session_id not in self._known:
                 self.renew(session, now)
 
@@ -56,7 +52,6 @@ class SessionTimers:
         ttl_s = parse_duration(session.ttl) if session.ttl else 0.0
         if ttl_s <= 0:
             return None
-        self.abandoned.renew(session)
         left_s = ttl_s if session.owns_node else ttl_s * self._multiplier
         self._queue.set(session.id, now + left_s)
         return left_s
