@@ -13,7 +13,7 @@ from typing import Final
 
 from rostra.agent.config import Settings
 from rostra.agent.config.settings import AclTokens
-from rostra.agent.departure import Consensus, hand_over, try_to_leave_raft
+from rostra.agent.departure import Consensus, hand_over, pass_on_vote, try_to_leave_raft
 from rostra.agent.host import host_facts
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import LAST_ANSWER_S
@@ -51,9 +51,11 @@ class Control:
         drain_s: float,
         consensus: Consensus | None = None,
         folder: str = "/",
+        is_joining_dev: bool = False,
     ) -> None:
         """``consensus`` is None if this node is not a server or cannot reach consensus. ``host_json`` reports the disk of ``folder``."""
         self._folder = folder
+        self._is_joining_dev = is_joining_dev
         self.identity = identity
         self.version = VERSION
         self.config_json = config_json
@@ -159,9 +161,14 @@ class Control:
         """Ends the process without leaving the cluster. A leader first transfers its leadership; the process ends even if this fails."""
         try:
             if self._consensus is not None:
+                await self._pass_on_vote(self._consensus)
                 await hand_over(self._consensus)
         finally:
             self.end()
+
+    async def _pass_on_vote(self, consensus: Consensus) -> None:
+        if self._is_joining_dev and not await self._is_alone():
+            await pass_on_vote(consensus, self.identity.id)
 
     async def _is_alone(self) -> bool:
         """Whether the cluster has no other live member that could still send requests to this node."""
@@ -179,6 +186,7 @@ class Control:
             if self.identity.server and not alone:
                 stay_s = self._drain_s
             if self._consensus is not None and not alone:
+                await self._pass_on_vote(self._consensus)
                 await try_to_leave_raft(self._consensus, self.identity.id)
             if is_for_all:  # beforehand, because a process with only gossip ends as soon as it has left
                 told = await self.node.order(ProcessOrder(leaving_ms=round(stay_s * 1000)))

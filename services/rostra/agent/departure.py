@@ -30,6 +30,8 @@ class Consensus(Protocol):
 
     async def transfer_leadership(self, node_id: str = "", timeout_s: float = ...) -> str: ...
 
+    async def promote(self, member: RaftMember, *, only_at_index: int = 0, timeout_s: float = ...) -> int: ...
+
     async def remove(self, member: RaftMember, *, only_at_index: int = 0, timeout_s: float = ...) -> int: ...
 
 
@@ -67,6 +69,19 @@ async def try_to_leave_raft(consensus: Consensus, node_id: str) -> None:
         await leave_raft(consensus, node_id)
     except (RostraError, TimeoutError) as error:
         log.warning("not removed from the raft configuration; the other servers will remove this server", extra={"reason": error})
+
+
+async def pass_on_vote(consensus: Consensus, node_id: str) -> None:
+    """Lets a learner replace a joining dev agent that is the only voter. Otherwise its stop would empty the agents that it has joined."""
+    try:
+        members = (await consensus.get_configuration()).members
+        learners = [member for member in members if not member.voter and member.match_index and member.last_contact_ms is not None]
+        if learners and [member.node_id for member in members if member.voter] == [node_id]:
+            async with asyncio.timeout(STOP_HANDOVER_S):
+                await consensus.promote(min(learners, key=lambda member: member.last_contact_ms or 0))
+                await leave_raft(consensus, node_id)
+    except (RostraError, TimeoutError) as error:
+        log.warning("no other dev agent took over the cluster", extra={"reason": error})
 
 
 async def hand_over(consensus: Consensus) -> None:

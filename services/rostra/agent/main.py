@@ -213,6 +213,7 @@ class _Agent:
             drain_s=settings.server.leave_drain_time_s,
             folder=settings.server.data_dir or "/",
             consensus=consensus,
+            is_joining_dev=settings.is_joining_dev,
         )
         assembly = Assembly(settings, identity, wiring, control, folder, node_enforces)
         parts, doors = compose(assembly)

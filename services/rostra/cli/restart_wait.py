@@ -100,7 +100,8 @@ def _of_cluster(cluster: Mapping[str, Any]) -> Look:
     """Judges an answer of ``/v1/console/cluster``."""
     if not cluster["from_leader"]:
         return Look(" ".join(["No leader answers.", *(f"{reason}." for reason in cluster["reasons"])]))
-    servers, voters = cluster["servers"], cluster["voters"]
+    servers = [each for each in cluster["servers"] if each["voter"] or not each.get("dev")]  # dev agents get no vote
+    voters = cluster["voters"]
     faults = [f"{each['name']}: {each['reason'] or 'it has no vote yet'}." for each in servers if not (each["healthy"] and each["voter"])]
     if voters < cluster["expected_voters"]:
         faults.append(f"Only {voters} of {cluster['expected_voters']} expected servers vote.")

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import signal
+
+import pytest
+
 from tests.process.harness.deployment import TRUSTING
 from tests.process.harness.machines import Machine, Site
 from tests.support.waiting import eventually
@@ -12,15 +16,16 @@ LIMIT_S = 60.0
 DEV = ("-dev", TRUSTING, "-retry-interval=1s", '-hcl=autopilot { server_stabilization_time = "0s" }')
 
 
-def wait_for_one_cluster(*servers: Machine) -> None:
-    def voters(server: Machine) -> set[str]:
-        return {each["ID"] for each in json(server.api.get("/v1/operator/raft/configuration"))["Servers"] if each["Voter"]}
-
-    def all_vote() -> bool:
+def wait_for_one_cluster(*servers: Machine, voters: int = 1) -> None:
+    def is_one_cluster() -> bool:
         node_ids = {json(each.api.get("/v1/agent/self"))["Config"]["NodeID"] for each in servers}
-        return all(voters(each) == node_ids for each in servers)
+        for server in servers:
+            members = json(server.api.get("/v1/operator/raft/configuration"))["Servers"]
+            assert node_ids <= {each["ID"] for each in members}
+            assert sum(each["Voter"] for each in members) == voters
+        return True
 
-    eventually(all_vote, LIMIT_S, "all servers are voters of one cluster")
+    eventually(is_one_cluster, LIMIT_S, "all servers belong to one cluster")
 
 
 def write(agent: Machine) -> None:
@@ -37,17 +42,63 @@ def test_bootstrap_expect_on_one_server_is_enough_and_a_leaderless_server_logs_w
     for each in (a, b):
         each.process.wait_for_line("found 2 of 3 servers: a, b", LIMIT_S)
     c = agents.agent("c", "-server", PATIENT, f"-retry-join={a.lan}")
-    wait_for_one_cluster(a, b, c)
+    wait_for_one_cluster(a, b, c, voters=3)
     a.kill()
     b.kill()
     c.process.wait_for_line("an election needs 2 of 3 voters; waiting for a, b", LIMIT_S)
 
 
-def test_dev_agents_that_list_each_other_form_one_cluster(agents: Site) -> None:
-    servers = [agents.machine(name) for name in "abc"]
+@pytest.mark.parametrize(("names", "number"), [("ab", signal.SIGTERM), ("abc", signal.SIGINT)])
+def test_dev_agents_that_list_each_other_keep_their_data_when_the_leader_restarts(agents: Site, names, number) -> None:
+    servers = [agents.machine(name) for name in names]
+    flags = (*DEV, *(f"-retry-join={other.lan}" for other in servers))
     for each in servers:
-        each.start(*DEV, *(f"-retry-join={other.lan}" for other in servers))
+        each.start(*flags)
     wait_for_one_cluster(*servers)
+    write(servers[0])
+    for each in servers:
+        wait_for_keys(each, "a")
+    leader = agents.wait_for_leader().stop(number)
+    wait_for_keys(agents.up[0], "a")
+    leader.start(*flags)
+    wait_for_one_cluster(*servers)
+    wait_for_keys(leader, "a")
+
+
+@pytest.mark.parametrize("kind", [DEV, ("-server", "-bootstrap-expect=1", *DEV[1:])], ids=["dev", "durable"])
+def test_stopped_and_restarted_dev_agents_do_not_affect_their_target(agents: Site, kind) -> None:
+    target = agents.agent("target", *kind)
+    write(target)
+    joined = [agents.agent(name, *DEV, f"-retry-join={target.lan}") for name in "ab"]
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        wait_for_one_cluster(target, *joined)
+        eventually(lambda: target.run("status").returncode == 0, LIMIT_S, "the target is healthy")
+        for each in joined:
+            each.stop() if number is signal.SIGTERM else each.kill()
+        assert target.api.get("/v1/kv/target?consistent").is_success
+        for each in joined:
+            wait_for_keys(each.start(), "target")
+    assert "promoting" not in target.output
+
+
+def test_a_dev_agent_that_started_first_gives_its_vote_to_a_durable_server(agents: Site) -> None:
+    durable = agents.machine("durable")
+    early = agents.agent("early", *DEV, f"-retry-join={durable.lan}")
+    write(early)
+    durable.start("-server", "-bootstrap-expect=1", f"-retry-join={early.lan}")
+    durable.process.wait_for_line("adding server to raft: early", LIMIT_S)
+    wait_for_one_cluster(durable, early)
+    wait_for_keys(early, "early")
+    early.kill()
+    write(durable)
+
+
+def test_dev_agents_follow_a_restarted_target(agents: Site) -> None:
+    target = agents.agent("target", *DEV)
+    joined = agents.agent("joined", *DEV, f"-retry-join={target.lan}")
+    wait_for_one_cluster(target, joined)
+    write(target.stop().start())
+    wait_for_keys(joined, "target")
 
 
 def test_a_dev_agent_leads_alone_until_its_target_starts(agents: Site) -> None:

@@ -9,16 +9,17 @@ from msgspec.structs import replace
 
 from rostra.cli import restart_wait
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
+from rostra.common.model.members import Member, MemberStatus
 from rostra.gateway.console.cluster import by_autopilot, by_gossip
 
 STEADY_S = restart_wait.STEADY_S
 
 
-def cluster(count=3, *, expected=3, tolerance=1, **of_last):
+def cluster(count=3, *, expected=3, tolerance=1, in_gossip=(), **of_last):
     servers = [AutopilotServer(f"id-{n}", f"s{n}", "", "alive", "", n == 1, True, 0, 2, 9, True, 0) for n in range(1, count + 1)]
     servers[-1] = replace(servers[-1], **of_last)
     state = AutopilotState(AutopilotConfiguration(min_quorum=expected), servers, tolerance)
-    return {**by_autopilot(state), "members_known": True, "hidden": []}
+    return {**by_autopilot(state, in_gossip=in_gossip), "members_known": True, "hidden": []}
 
 
 WELL = cluster()
@@ -100,3 +101,9 @@ def test_a_token_that_a_starting_agent_does_not_know_yet_is_no_failure(wait):
 def test_a_wrong_flag_asks_nothing(wait, agent, flag):
     outcome, _ = wait(lambda _: WELL, flag)
     assert (outcome.code, "-wait" in outcome.err, agent.requests) == (1, True, [])
+
+
+def test_a_dev_agent_is_not_expected_to_vote(wait):
+    in_gossip = [Member("s4", "10.0.0.4", 8301, {"dev_join": "1"}, MemberStatus.ALIVE, 1)]
+    outcome, _ = wait(lambda _: cluster(4, in_gossip=in_gossip, voter=False))
+    assert outcome.code == 0

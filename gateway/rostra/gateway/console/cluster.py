@@ -13,7 +13,7 @@ from typing import Final
 from rostra.common.durations import format_duration
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import are_on_etcd, server_address
+from rostra.common.model.servers import DEV_JOIN_TAG, are_on_etcd, server_address
 from rostra.gateway.console.messages import Fields
 
 _IN_GOSSIP: Final[Mapping[str, str]] = {
@@ -35,6 +35,8 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip:
     on_etcd, expected = are_on_etcd(in_gossip), found.expected_voters(in_gossip)
     if on_etcd:
         rows += _without_lease(found, in_gossip)
+    joining_dev = {server.name for server in in_gossip if DEV_JOIN_TAG in server.tags}
+    rows = [{**row, "dev": True} if row["name"] in joining_dev else row for row in rows]
     voters = [row for row in rows if row["voter"]]
     healthy, needed = sum(row["healthy"] for row in voters), _needed(len(voters), on_etcd=on_etcd)
     can_lose = min(found.failure_tolerance, max(0, healthy - needed))

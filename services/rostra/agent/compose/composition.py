@@ -200,7 +200,7 @@ def _build_raft(assembly: Assembly) -> ConsensusRole:
         assembly.rng,
     )
     assembly.near_log = role.consensus
-    if settings.dev and {"gossip", "catalog"}.issubset(settings.roles.run):
+    if settings.is_joining_dev and {"gossip", "catalog"}.issubset(settings.roles.run):
         assembly.parts.append(role.build_dev_merge(partial(_restart_to_join, assembly)))
     if began_from_file:
         from rostra.agent.admission.newcomer import LateAdmission

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -55,8 +56,8 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
             tags[ADMISSION_TAG] = f"{settings.ports.admission}:{NodeKeys(settings).authority_name()}"
         if settings.etcd.is_on:
             tags[ENGINE_TAG] = ETCD
-        if settings.dev and (settings.join.start_join or settings.join.retry_join):
-            tags[DEV_JOIN_TAG] = "1"
+        if settings.is_joining_dev:
+            tags[DEV_JOIN_TAG] = str(time.time_ns() // 1_000_000)
         if settings.server.bootstrap:
             tags["bootstrap"] = "1"
         elif settings.server.bootstrap_expect > 1:

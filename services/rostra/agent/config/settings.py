@@ -595,6 +595,11 @@ class Settings(Group, frozen=True):
         return "gossip" in self.roles.run or self.admission.is_apart or self.roles.is_replica
 
     @property
+    def is_joining_dev(self) -> bool:
+        """Whether this is a dev agent with join addresses."""
+        return self.dev and bool(self.join.start_join or self.join.retry_join)
+
+    @property
     def first_index(self) -> int:
         """The configured first index of the engine in use; 0: none."""
         return self.etcd.first_index if self.etcd.is_on else self.server.raft_first_index

@@ -2,7 +2,9 @@
 
 - A server that gossip shows alive becomes a learner. After it has been stable for some time, it becomes a voter. In a cluster that admits
   its nodes, it needs the record of a server.
-- A server is removed only if Raft has lost contact with it *and* gossip says that it left or failed. A server that gossip does not know
+- A dev agent with join addresses stays a learner, because each restart empties it. If it has a vote and another kind of server has one
+  too, it is removed and added again.
+- Others are removed only if Raft has lost contact with it *and* gossip says that it left or failed. A server that gossip does not know
   counts as failed when its time for rejoining is over (``absences``).
 - A failed voter may return. So it stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
 - A node that returns with another store (a wiped disk) is another member. The old voter is removed when the new member is ready to vote.
@@ -31,7 +33,7 @@ from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.common.beats import next_beat
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import choose_server, cluster_tag, is_server, may_belong_to, server_address
+from rostra.common.model.servers import DEV_JOIN_TAG, choose_server, cluster_tag, is_server, may_belong_to, server_address
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.errors import NotLeader, RostraError
 
@@ -114,8 +116,9 @@ def decide(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
     if len(members) > 1 and all(member.last_contact_ms is None for member in members):
         return None  # this server has just lost the leadership: a leader is in contact with its members
     learners = [member for member in members if not member.voter]
+    candidates = [learner for learner in learners if not _is_joining_dev(learner, seen)]
     for learner in learners:
-        if _is_ready_to_vote(learner, seen, settings):
+        if learner in candidates and _is_ready_to_vote(learner, seen, settings):
             former = next((each for each in members if each.voter and each.node_id == learner.node_id), None)
             if former is None:
                 return Change(ChangeKind.PROMOTE, learner, "stable")
@@ -123,12 +126,27 @@ def decide(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
                 return Change(ChangeKind.REMOVE, former, "its node has another store")
         if is_lost(learner) and any(each.node_id == learner.node_id and _answers(each, seen) for each in members):
             return Change(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
-    change = _found_by_gossip(seen)
+    change = _found_by_gossip(seen) or _dev_voter(seen)
     if change is not None:
         return change
-    if not seen.settled or any(store_of(learner) in seen.stable_since for learner in learners):
+    if not seen.settled or any(store_of(learner) in seen.stable_since for learner in candidates):
         return None  # a stable learner is promoted before any member is removed
     return _removal(seen, settings)
+
+
+def _is_joining_dev(member: RaftMember, seen: Situation) -> bool:
+    server = seen.servers.get(member.node_id)
+    return server is not None and DEV_JOIN_TAG in server.tags
+
+
+def _dev_voter(seen: Situation) -> Change | None:
+    """The removal of a dev agent that votes: it started before the servers that it joins, or a leader of version 0.7 promoted it."""
+    voters = [member for member in seen.configuration.members if member.voter]
+    dev = [voter for voter in voters if _is_joining_dev(voter, seen)]
+    others = [voter for voter in voters if voter not in dev]
+    if dev and others and all(voter.node_id in seen.servers and _answers(voter, seen) for voter in others):
+        return Change(ChangeKind.REMOVE, max(dev, key=is_lost), "a dev agent must not vote")
+    return None
 
 
 def _is_ready_to_vote(learner: RaftMember, seen: Situation, settings: AutopilotConfiguration) -> bool:
@@ -155,7 +173,7 @@ def _found_by_gossip(seen: Situation) -> Change | None:
         address = server_address(server)
         found = RaftMember(node_id, "", server.name, address, voter=False)
         if not known:
-            if node_id not in seen.leaving:
+            if node_id not in seen.leaving or DEV_JOIN_TAG in server.tags:
                 return Change(ChangeKind.ADD, found, "found by gossip")
         elif len(known) == 1 and (known[0].address, known[0].node_name) != (address, server.name):
             return Change(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)

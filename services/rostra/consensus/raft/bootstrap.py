@@ -171,7 +171,7 @@ class Bootstrapper:
 
     async def start_alone(self, *, is_dev: bool = False) -> None:
         """Starts a cluster of this server alone, unless gossip soon shows a server that has one. That is the case if this server has lost
-        its disk. A dev agent waits only for a cluster with a leader, because dev agents never recover a lost quorum."""
+        its disk. A dev agent ignores other joining dev agents that have no leader, because the voter that they lost may never return."""
         clock = asyncio.get_running_loop().time
         until = clock() + LOOK_S
         while not self._consensus.core.cluster_id:
@@ -179,7 +179,8 @@ class Bootstrapper:
             try:
                 statuses = await self._statuses(others)
                 if is_dev:
-                    _refuse_second_cluster({server: status for server, status in statuses.items() if status.leadership.leader})
+                    lasting = {each: status for each, status in statuses.items() if status.leadership.leader or not each.is_joining_dev}
+                    _refuse_second_cluster(lasting)
                 elif member := next((server for server, status in statuses.items() if status.cluster_id), None):
                     about = {"server": member.name, "cluster": statuses[member].cluster_id}
                     log.warning("a cluster exists already: this server starts none, and waits until that one adds it", extra=about)

@@ -1,6 +1,6 @@
 """Merges clusters of dev agents that elected their leaders before they met (docs/design/bootstrap.md).
 
-Two Raft logs cannot be combined. The dev agents of the lower-ranked cluster restart, which empties them, and join the other cluster.
+Two Raft logs cannot be combined. A dev agent with join addresses restarts, which empties it, to join a higher-ranked cluster.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from rostra.common.model.members import Member
 from rostra.common.model.servers import CLUSTER_TAG, DEV_JOIN_TAG, server_address
 from rostra.common.part import Part
 from rostra.consensus.peers.peers import Peers
-from rostra.consensus.raft.servers import Servers
+from rostra.consensus.raft.servers import Servers, number_in
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.consensus")
@@ -29,26 +29,24 @@ CONFIRMATIONS: Final = 4
 
 
 class SeenServer(Struct, frozen=True):
-    """A live server. ``joins``: it is a dev agent with join addresses."""
+    """A live server. ``joined_ms`` is the start time of a dev agent with join addresses, and 0 for any other server."""
 
     cluster_id: str
     has_leader: bool
-    joins: bool
+    joined_ms: int
     gossip_address: str = ""
 
 
 def cluster_to_join(own_cluster: str, servers: Sequence[SeenServer]) -> str:
     """Returns the ID of the cluster for which a dev agent must abandon its own, or an empty string. ``servers`` includes the agent."""
 
-    def rank(cluster_id: str) -> tuple[bool, int, bool, str]:
-        members = [each for each in servers if each.cluster_id == cluster_id]
-        return any(each.has_leader for each in members), len(members), not all(each.joins for each in members), cluster_id
+    def oldest_ms(cluster_id: str) -> int:
+        return min(each.joined_ms for each in servers if each.cluster_id == cluster_id)
 
-    if not own_cluster:
+    led = {each.cluster_id for each in servers if each.has_leader}
+    if not own_cluster or not led or (own_cluster in led and not oldest_ms(own_cluster)):
         return ""
-    joining = {each.cluster_id for each in servers if each.joins}
-    candidates = {each.cluster_id for each in servers if each.has_leader and joining & {each.cluster_id, own_cluster}}
-    best = max(candidates | {own_cluster}, key=rank)
+    best = min(sorted(led, reverse=True), key=oldest_ms)
     return "" if best == own_cluster else best
 
 
@@ -77,7 +75,7 @@ class DevMerge(Part):
         """Returns all live servers, or none if there is nothing to merge or a server does not respond."""
         members = self._servers.alive()
         clusters = {tag for each in members if (tag := each.tags.get(CLUSTER_TAG))}
-        if len(clusters) < 2 or not any(DEV_JOIN_TAG in each.tags for each in members):
+        if len(clusters) < 2:
             return ()
         try:
             return [await self._ask(each) for each in members]
@@ -90,6 +88,6 @@ class DevMerge(Part):
         return SeenServer(
             cluster_id=status.cluster_id,
             has_leader=bool(status.leadership.leader),
-            joins=DEV_JOIN_TAG in member.tags,
+            joined_ms=number_in(member, DEV_JOIN_TAG),
             gossip_address=host_port(member.address, member.port),
         )

@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberStatus
-from rostra.common.model.servers import CLUSTER_TAG, EXPECT_TAG, is_server, server_address
+from rostra.common.model.servers import CLUSTER_TAG, DEV_JOIN_TAG, EXPECT_TAG, is_server, server_address
 from rostra.common.role_clients.gossip import MemberEvent, Members
 from rostra.errors import RostraError
 
@@ -26,6 +26,7 @@ class Server(Struct, frozen=True, order=True):
     address: str
     expect: int
     cluster: str = ""
+    is_joining_dev: bool = False
 
 
 class MemberWatch(Protocol):
@@ -58,7 +59,14 @@ class Servers:
         """The other alive servers, one for each node ID, in order of node ID."""
         by_id = {member.tags["id"]: member for member in self._alive.values()}
         return sorted(
-            Server(node_id, member.name, server_address(member), _expect_of(member), member.tags.get(CLUSTER_TAG, ""))
+            Server(
+                node_id,
+                member.name,
+                server_address(member),
+                number_in(member, EXPECT_TAG),
+                member.tags.get(CLUSTER_TAG, ""),
+                is_joining_dev=DEV_JOIN_TAG in member.tags,
+            )
             for node_id, member in by_id.items()
             if node_id != self._identity.id
         )
@@ -104,6 +112,7 @@ class Servers:
             self._book.learn(node_id, addresses)
 
 
-def _expect_of(member: Member) -> int:
-    text = member.tags.get(EXPECT_TAG, "")
+def number_in(member: Member, tag: str) -> int:
+    """Returns the value of a numeric tag, or 0 if it is missing or malformed."""
+    text = member.tags.get(tag, "")
     return int(text) if text.isdecimal() else 0

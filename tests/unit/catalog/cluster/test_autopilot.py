@@ -257,3 +257,23 @@ def test_a_server_that_was_removed_by_hand_returns_after_a_minute() -> None:
     assert set(departures.look(without, alive, NOW)) == {"3"}
     assert set(departures.look(without, alive, NOW + 59)) == {"3"}
     assert not departures.look(without, alive, NOW + 60)
+
+
+def dev(node_id: str) -> Member:
+    return replace(server(node_id), tags={**server(node_id).tags, "dev_join": "1"})
+
+
+def test_a_joining_dev_agent_gets_no_vote_and_delays_no_removal() -> None:
+    learner, stable = raft("4", voter=False), {("4", "first"): 0.0}
+    assert decided([*THREE, learner], [*ALL, dev("4")], stable=stable) is None
+    change = decided([*THREE, learner, raft("5", contact_ms=LOST)], [*ALL, dev("4"), server("5", MemberStatus.LEFT)], stable=stable)
+    assert (change.kind, change.member.node_id) == (ChangeKind.REMOVE, "5")
+
+
+def test_a_joining_dev_agent_loses_its_vote_once_the_others_can_do_without() -> None:
+    servers = [dev("1"), server("2")]
+    assert decided([raft("1")], [dev("1")]) is None
+    assert decided([raft("1"), raft("2", match=0)], servers) is None
+    change = decided([raft("1"), raft("2")], servers)
+    assert (change.kind, change.member.node_id) == (ChangeKind.REMOVE, "1")
+    assert decided([raft("1")], [server("1"), dev("2")], leaving={"2"}).kind is ChangeKind.ADD

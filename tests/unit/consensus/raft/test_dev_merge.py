@@ -15,19 +15,21 @@ from rostra.v1.consensus_pb2 import ConsensusServiceGetStatusResponse, Leadershi
 from tests.support.virtual_time import in_virtual_time
 
 
-def seen(cluster_id: str, *, has_leader: bool = True, joins: bool = True) -> SeenServer:
-    return SeenServer(cluster_id, has_leader, joins)
+def seen(cluster_id: str, *, has_leader: bool = True, joined_ms: int = 5) -> SeenServer:
+    return SeenServer(cluster_id, has_leader, joined_ms)
 
 
 @pytest.mark.parametrize(
     ("servers", "moves"),
     [
         pytest.param([seen("a"), seen("b")], {"a": "b"}, id="equal"),
-        pytest.param([seen("a", joins=False), seen("b")], {"b": "a"}, id="join target"),
-        pytest.param([seen("a"), seen("a"), seen("b", joins=False)], {"b": "a"}, id="restarted join target"),
+        pytest.param([seen("a", joined_ms=0), seen("b")], {"b": "a"}, id="join target"),
+        pytest.param([seen("a"), seen("a"), seen("b", joined_ms=0)], {"a": "b"}, id="two restarted agents"),
+        pytest.param([seen("a", joined_ms=4), seen("b"), seen("b")], {"b": "a"}, id="agents that list each other"),
+        pytest.param([seen("a", joined_ms=0), seen("a"), seen("b", joined_ms=0)], {}, id="two join targets"),
         pytest.param([seen("a"), *[seen("b", has_leader=False)] * 2], {"b": "a"}, id="lost quorum"),
         pytest.param([seen("a", has_leader=False), seen("b", has_leader=False)], {}, id="no leader"),
-        pytest.param([seen("a", joins=False), seen("b", joins=False)], {}, id="no join addresses"),
+        pytest.param([seen("a", joined_ms=0), seen("b", joined_ms=0)], {}, id="no join addresses"),
         pytest.param([seen("a"), seen("", has_leader=False)], {}, id="empty server"),
     ],
 )
