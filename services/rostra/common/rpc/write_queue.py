@@ -87,7 +87,6 @@ class WriteQueue:
         self._waiting: OrderedDict[_Waiter, None] = OrderedDict()
         self._waiting_cost = 0
         self._waiting_bytes = 0
-        self._burst_deadline = 0.0
         self._deadlines: Deadlines[_Waiter] = Deadlines(self._refuse)
         self._throughput: _Throughput | None = None
         """None under light traffic, whose throughput says nothing about the capacity."""
@@ -107,9 +106,7 @@ class WriteQueue:
         """Starts a write after all earlier ones. Raises ``Overloaded`` if it would finish too late."""
         loop = asyncio.get_running_loop()
         now = loop.time()
-        if not self._waiting:
-            self._burst_deadline = now + self._hold_s
-        elif self._is_full(now):
+        if self._waiting and self._is_full(size):
             _REFUSED.inc()
             raise Overloaded
         waiter = _Waiter(size, now + self._hold_s, loop.create_future())
@@ -151,10 +148,9 @@ class WriteQueue:
     def _duration_s(self, cost: int) -> float:
         return 0.0 if self._throughput is None else cost / self._throughput.per_s
 
-    def _is_full(self, now: float) -> bool:
-        """A burst may take the whole hold time. Sustained overload gets half of it, which leaves a margin for errors of the estimate."""
-        allowed_s = max(self._burst_deadline - now, self._hold_s / 2)
-        return self._waiting_bytes >= MAX_WAITING_BYTES or self._duration_s(self._running_cost + self._waiting_cost) > allowed_s
+    def _is_full(self, size: int) -> bool:
+        cost = self._running_cost + self._waiting_cost + cost_of(size)
+        return self._waiting_bytes >= MAX_WAITING_BYTES or self._duration_s(cost) > self._hold_s
 
     def _refuse_late(self, now: float) -> None:
         """Refuses the waiting writes that would miss their deadline. They arrived while the throughput was unknown, or higher."""

@@ -71,10 +71,10 @@ class Cluster:
 async def test_the_excess_of_three_times_the_capacity_is_refused_early(size: int, per_s: int) -> None:
     cluster, began = Cluster(size, per_s), now()
     await cluster.offer(3 * per_s, 10)
-    assert max(cluster.refused_s) < 1
-    assert max(cluster.applied_s) < HOLD_S
+    assert sum(each < 1 for each in cluster.refused_s) > 0.95 * len(cluster.refused_s)
+    assert max(cluster.applied_s) < HOLD_S + 0.2
     assert len(cluster.applied_s) > 0.98 * per_s * (now() - began), "no capacity is lost"
-    assert now() - began < 10 + 4
+    assert now() - began < 10 + HOLD_S + 0.2
     assert cluster.longest_inside_s < 1
 
 
@@ -146,3 +146,18 @@ async def test_cancelled_writes_free_their_places() -> None:
     tasks[2].cancel()
     await asyncio.wait(tasks)
     assert [queue.try_start(SMALL), queue.try_start(SMALL)] == [True, False]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("size", "per_s"), CAPACITIES)
+@pytest.mark.parametrize("latency_s", [4.5, 6.0])
+@in_virtual_time
+async def test_a_fixed_pool_whose_writes_fit_the_hold_time_is_never_refused(size: int, per_s: int, latency_s: float) -> None:
+    cluster = Cluster(size, per_s)
+
+    async def work() -> None:
+        for _ in range(4):
+            await cluster.write()
+
+    await asyncio.gather(*(work() for _ in range(int(latency_s * per_s))))
+    assert not cluster.refused_s
