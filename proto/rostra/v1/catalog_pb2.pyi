@@ -2427,7 +2427,9 @@ class WatchServiceInstancesRequest(_message.Message):
 
     @_builtins.property
     def options(self) -> _common_pb2.ReadOptions:
-        """Consistency mode and filter. With CONSISTENCY_STALE, a server continues without a leader. wait_index and wait_ms have no effect."""
+        """Consistency mode and filter. With CONSISTENCY_STALE, the watch continues without a leader or a server, and repeats the list with
+        meta.known_leader unset after the hold time. wait_index and wait_ms have no effect.
+        """
 
     @_builtins.property
     def tags(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:

@@ -254,7 +254,9 @@ class ReadOptions(_message.Message):
     consistency: Global___Consistency.ValueType
     """Consistency mode."""
     wait_index: _builtins.int
-    """For a blocking query: the server responds when the index of the result is greater than this. 0: immediately."""
+    """For a blocking query: the server responds when the index of the result is greater than this. 0: immediately.
+    With an index that the cluster has not reached, as after a rebuild, it responds at the next change at the latest.
+    """
     wait_ms: _builtins.int
     """Longest time to block in milliseconds; 0: five minutes; at most ten. Only with wait_index."""
     filter: _builtins.str

@@ -120,7 +120,7 @@ class Hub:
         def connect(upstream: Upstream) -> CatalogStreamClient:
             return CatalogStreamClient(upstream.channel, identity, role, datacenter, access)
 
-        self._hold_s = hold_s
+        self.hold_s = hold_s
         if down_policy is DownPolicy.DENY:  # rights must end as soon as the server is lost
             limits = replace(limits, idle_after_s=math.inf)
         self._limits = limits
@@ -221,6 +221,10 @@ class Hub:
     def use(self) -> None:
         self._activity.use()
 
+    def is_former_index(self, index: int) -> bool:
+        """Whether the index is known to be from before a rebuild or a rollback of the cluster."""
+        return self._subscriptions.history.is_former(index)
+
     def no_leader_error(self) -> RostraError:
         """Returns the error for a request that no catalog has served. It names the cause."""
         return self._watch_driver.no_leader_error()
@@ -313,7 +317,7 @@ class Hub:
         if name is None or not self._can_ask(name, now):
             return False
         if consistency is Consistency.STALE or self._needs_no_barrier:
-            self._add_question(name, tell, consistency, None, now, self._hold_s)
+            self._add_question(name, tell, consistency, None, now, self.hold_s)
             return True
         try:
             self.barrier(consistency).add_done_callback(partial(self._ask_after, name, tell, now))
@@ -351,7 +355,7 @@ class Hub:
         try:
             barrier = reached.result()
             if (reading := self.peek((name,), barrier)) is None:
-                self._add_question(name, tell, barrier.consistency, barrier, began, self._hold_s)
+                self._add_question(name, tell, barrier.consistency, barrier, began, self.hold_s)
                 return
         except RostraError as error:
             tell(error)
@@ -408,9 +412,9 @@ class Hub:
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         if consistency is Consistency.STALE:
             return self.peek(topics) or await self._first(topics, timeout_s)
-        if reading := await self._read_name(topics, consistency, self._hold_s if timeout_s is None else timeout_s):
+        if reading := await self._read_name(topics, consistency, self.hold_s if timeout_s is None else timeout_s):
             return reading
-        deadline = self._loop.time() + (self._hold_s if timeout_s is None else timeout_s)
+        deadline = self._loop.time() + (self.hold_s if timeout_s is None else timeout_s)
         if timeout_s is None:
             # The usual path needs no timer: the hold time of the batch applies to this request.
             barrier = self.barrier_at_once(consistency, 1) or await asyncio.shield(self.barrier(consistency))
@@ -423,7 +427,7 @@ class Hub:
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
         try:
-            index = await self._write(command, request_id or os.urandom(16), self._hold_s if timeout_s is None else timeout_s)
+            index = await self._write(command, request_id or os.urandom(16), self.hold_s if timeout_s is None else timeout_s)
         except RostraError as error:
             count_request(error)
             raise
@@ -488,7 +492,7 @@ class Hub:
         if (name := self._name_in(topics)) is not None and (reading := await self._ask_or_recall(name, timeout_s, question)):
             return reading
         if timeout_s is None and self.upstream and all(topic.kind in KEYS_AND_SESSIONS for topic in topics):
-            longest_s = max(longest_s, self._hold_s)  # they may be large, or wait behind thousands of others
+            longest_s = max(longest_s, self.hold_s)  # they may be large, or wait behind thousands of others
         deadline = self._loop.time() + longest_s
         limit = self._hold(topics, deadline) if timeout_s is None else asyncio.timeout_at(deadline)
         with Pins() as pins:
@@ -511,7 +515,7 @@ class Hub:
         yield deadline - clock()
         while self._subscriptions.keys_passed > passed and clock() < deadline + MAX_IN_LINE_S:
             passed = self._subscriptions.keys_passed
-            yield self._hold_s
+            yield self.hold_s
 
     async def _reloaded(self, topics: Sequence[Topic], deadline: float) -> Reading | None:
         """Waits for topics that may lack a write of this process. Returns None if there are none, or if others are missing."""

@@ -2,13 +2,14 @@
 
 import asyncio
 import re
+from collections import Counter
 from contextlib import AsyncExitStack
 from pathlib import Path
 
 import pytest
 from grpc import aio
 
-from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInstancesRequest, WatchServiceInstancesResponse
+from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, RegisterRequest, WatchServiceInstancesRequest, WatchServiceInstancesResponse
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from tests.process.harness.deployment import TRUSTING, dev_agent
 from tests.process.harness.replicas import Replica
@@ -98,3 +99,45 @@ async def test_open_watches_and_repeated_lists_follow_a_restore(pair, tmp_path):
         server.cli("snapshot", "restore", backup)
         assert await listed_port() == 80
         assert [await next_port(call) for call in calls] == [80, 80]
+
+
+@pytest.mark.parametrize("kind", ["watch", "write"])
+async def test_a_burst_of_calls_waits_or_is_refused_but_never_cancelled(pair, kind):
+    async def outcome(stub, number):
+        try:
+            if kind == "watch":
+                await stub.WatchServiceInstances(WatchServiceInstancesRequest(service="small")).read()
+            else:
+                await stub.Register(RegisterRequest(registration={"node": {"name": f"n{number}", "address": "127.0.0.9"}}))
+        except aio.AioRpcError as error:
+            return error.code().name
+        return "OK"
+
+    for agent in pair:
+        async with AsyncExitStack() as stack:
+            channels = [await stack.enter_async_context(connect(agent)) for _ in range(20)]
+            await asyncio.gather(*(channel.channel_ready() for channel in channels))
+            stubs = [CatalogServiceStub(channel) for channel in channels]
+            outcomes = Counter(await asyncio.gather(*(outcome(stubs[number % 20], number) for number in range(WATCHERS))))
+        assert outcomes.keys() - {"RESOURCE_EXHAUSTED"} == {"OK"}, outcomes
+
+
+async def test_blocking_reads_notice_a_rebuilt_cluster(pair):
+    server, replica = pair
+    async with connect(replica) as channel:
+
+        def read(index, consistency="CONSISTENCY_DEFAULT"):
+            request = ListServiceInstancesRequest(service="wide", options={"wait_index": index, "consistency": consistency})
+            return CatalogServiceStub(channel).ListServiceInstances(request, timeout=60)
+
+        for port in range(100, 150):
+            change_port(server, port)
+        index = (await read(1)).meta.index
+        waiting = read(index, "CONSISTENCY_STALE")
+        await read(1)
+        server.kill()
+        await asyncio.to_thread(server.start)
+        assert not (await waiting).instances
+        change_port(server, 81)
+        response = await read(index)
+        assert (len(response.instances), response.meta.index < index) == (1, True)

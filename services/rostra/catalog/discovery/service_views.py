@@ -71,6 +71,9 @@ class ServiceViews:
 class StoreReader:
     """Implements ``ServiceReader``. The caller sets ``changed`` when the service, a permission or the leader has changed."""
 
+    is_cut_off = False
+    """A forwarded watch ends when its agent leaves this server."""
+
     def __init__(self, views: ServiceViews, request: WatchServiceInstancesRequest) -> None:
         self.changed = asyncio.Event()
         self.topic = service_topic(request)

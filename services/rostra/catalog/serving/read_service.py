@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from rostra.catalog.serving.access_control import RESTORING
@@ -69,9 +69,13 @@ class FreshReads:
         if options.wait_index:
             try:
                 async with asyncio.timeout(wait_s(options)):
+                    if consistency is Consistency.STALE and options.wait_index > self._driver.state.applied_index:
+                        with suppress(Unavailable):  # this server may only lag
+                            await self.wait(Consistency.DEFAULT)
+                    seen = min(options.wait_index, index())  # a higher index is from before a rebuild of the cluster
                     while True:
                         await self._access.caller()  # a token that is unknown or was deleted is refused now, not after minutes
-                        if index() > options.wait_index:
+                        if index() > seen:
                             break
                         await self._driver.publications.changed((*topics(), ACCESS_TOPIC))
             except TimeoutError:

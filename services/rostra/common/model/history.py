@@ -71,11 +71,17 @@ class History:
         self.place = Place()
         self.awaited = 0
         self._count = 0
+        self._former_index = 0
 
     def begin(self, place: Place) -> None:
         """Takes a new name, so that each view is replaced by its next snapshot, whatever its index."""
         self._count += 1
+        self._former_index = max(self._former_index, self.place.index)
         self.name, self.place = f"history {self._count}", place
+
+    def is_former(self, index: int) -> bool:
+        """Whether an earlier log had reached this index, and the current one has not."""
+        return self.place.index < index <= self._former_index
 
     def opened(self) -> None:
         """Takes note of a new stream."""

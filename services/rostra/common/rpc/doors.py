@@ -34,12 +34,18 @@ log = logging.getLogger("rostra.rpc")
 
 STOP_GRACE_S: Final = 0.2
 FINISH_S: Final = 2.0
+MAX_CALLS: Final = 10_000
+"""This many calls can be in progress, and as many can wait for the event loop to accept them."""
 OF_OWNER: Final = Ownership(mode=0o600)
 
 _OPTIONS: Final = (
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_send_message_length", MAX_ANSWER_BYTES),
     ("grpc.max_concurrent_streams", 1000),
+    # By default, gRPC ends calls with CANCELLED once 1,000 wait to be accepted, and each one that has waited for 30 s.
+    ("grpc.server.max_pending_requests", MAX_CALLS),
+    ("grpc.server.max_pending_requests_hard_limit", MAX_CALLS),
+    ("grpc.server_max_unrequested_time_in_server", 3600),
     # Clients ping every 10 s (channels.py), also on a stream on which they send no messages. By default gRPC closes such connections after
     # 40 s.
     ("grpc.http2.min_ping_interval_without_data_ms", 5000),
@@ -107,7 +113,7 @@ class Door:
         options.append(("grpc.so_reuseport", int(self._ports.can_share)))
         if self._max_connections and self.addresses:  # gRPC counts for each address
             options.append(("grpc.max_allowed_incoming_connections", max(1, self._max_connections // len(self.addresses))))
-        self._server = aio.server(options=options, maximum_concurrent_rpcs=10_000)
+        self._server = aio.server(options=options, maximum_concurrent_rpcs=MAX_CALLS)
         handlers = Handlers()
         handlers.merge(self._handlers)
         handlers.merge(health_handlers(self._readiness))

@@ -31,6 +31,7 @@ class WaitingCalls:
         self.hub = hub
         self._readers: set[HubReader] = set()
         self._is_scheduled = False
+        self._leaderless_s = 0.0
 
     def add(self, reader: HubReader) -> None:
         self._readers.add(reader)
@@ -49,8 +50,9 @@ class WaitingCalls:
         self._schedule()
         contact = self.hub.contact
         has_leader = contact.known_leader and not contact.hindrance
+        self._leaderless_s = 0.0 if contact.known_leader or not self._readers else self._leaderless_s + CHECK_S
         for reader in self._readers:
-            reader.check(has_leader=has_leader)
+            reader.check(has_leader=has_leader, is_cut_off=self._leaderless_s >= self.hub.hold_s)
 
 
 class HubReader:
@@ -69,6 +71,7 @@ class HubReader:
         self._may_hide = False
         self._version: tuple[int, int] | None = None
         """Identifies the state that ``next`` returned last."""
+        self.is_cut_off = False
         self._interruption: asyncio.Timeout | None = None
 
     async def next(self) -> ServiceState:
@@ -77,6 +80,7 @@ class HubReader:
             reading = await self._wait(lambda each: _version(each) != self._version, MAX_WAIT_S)
         reading = reading or await self._read(subscribes=True)
         self._version = _version(reading)
+        self.is_cut_off = self._consistency is Consistency.STALE and not reading.contact.known_leader
         return self._state(reading)
 
     async def check_token(self) -> None:
@@ -84,22 +88,33 @@ class HubReader:
             await self._hub.callers.rights(self._secret)
 
     async def read(self, options: common_pb2.ReadOptions) -> ServiceState:
-        """Reads once. A blocking read waits until the index is above ``wait_index``, or for ``wait_ms``."""
-        index, clock = options.wait_index, asyncio.get_running_loop().time
+        """Reads once. A blocking read waits for ``wait_ms`` at most, until the service has changed or the cluster was rebuilt."""
+        clock = asyncio.get_running_loop().time
+        end = clock() + wait_s(options)
+        reading = await self._read(subscribes=options.wait_index > 0)
+        if options.wait_index > max(1, reading.views[0].index):
+            if self._hub.is_former_index(options.wait_index):
+                return self._state(reading)
+            if self._consistency is Consistency.STALE:  # the view may only lag
+                with suppress(RostraError):
+                    await self._hub.read(self._topics, Consistency.DEFAULT, timeout_s=min(wait_s(options), self._hub.hold_s))
+                reading = await self._read(subscribes=True)
+        index, history = min(options.wait_index, max(1, reading.views[0].index)), reading.views[0].history
 
         def is_newer(reading: Reading) -> bool:
-            return reading.views[0].index > index
+            return reading.views[0].index > index or reading.views[0].history != history
 
-        reading = await self._read(subscribes=index > 0)
-        end = clock() + wait_s(options)
         while not is_newer(reading) and (left_s := end - clock()) > 0:
             reading = await self._wait(is_newer, left_s) or await self._read(subscribes=True)
         return self._state(reading)
 
-    def check(self, *, has_leader: bool) -> None:
-        """Ends the wait if the call must read again. Without a leader, the silence of a watch would wrongly mean "unchanged"."""
-        lacks_leader = not has_leader and self._consistency is not Consistency.STALE and self._version is not None
-        if lacks_leader or not self._has_same_rights():
+    def check(self, *, has_leader: bool, is_cut_off: bool) -> None:
+        """Ends the wait if the call must read again. Without a leader, the silence of a watch would wrongly mean "unchanged". A stale
+        watch reports only an outage that outlasts the hold time (``is_cut_off``), and its end."""
+        has_news = not has_leader
+        if self._consistency is Consistency.STALE:
+            has_news = has_leader if self.is_cut_off else is_cut_off
+        if (has_news and self._version is not None) or not self._has_same_rights():
             self._interrupt()
 
     @property

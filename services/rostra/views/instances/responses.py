@@ -15,6 +15,9 @@ from rostra.views.instances.selected import InstanceList, Selection, ServiceStat
 class ServiceReader(Protocol):
     """Reads one service for one call."""
 
+    is_cut_off: bool
+    """Whether the last state is that of a stale watch which may be missing changes."""
+
     async def next(self) -> ServiceState:
         """Returns the service: first as fresh as requested, then after each change of the service or of the permissions."""
         ...
@@ -25,11 +28,11 @@ class ServiceReader(Protocol):
 
 
 async def watch_responses(reader: ServiceReader, selection: Selection, *, in_parts: bool) -> AsyncGenerator[Encoded, None]:
-    """Yields the list whenever it has changed. Nothing is queued: a slow client skips to the latest state."""
-    sent: tuple[bool, Sequence[bytes]] | None = None
+    """Yields the list whenever it or ``is_cut_off`` has changed. Nothing is queued: a slow client skips to the latest state."""
+    sent: tuple[bool, bool, Sequence[bytes]] | None = None
     while True:
         found, meta = await _next_list(reader, selection)
-        before, sent = sent, (meta.may_hide, found.contents)
+        before, sent = sent, (reader.is_cut_off, meta.may_hide, found.contents)
         is_same = before == sent
         del before  # an idle stream keeps only one list
         if is_same:

@@ -237,15 +237,20 @@ async def test_only_stale_reads_outlast_the_hold_time(tmp_path, place, lost):
         ending = await pending(fresh.read(), 3)
         outage(begins=False)
         await pending(ending, 30)
+        assert not staying.done(), "a short outage is not reported"
         outage(begins=True)
         assert await status(asyncio.wait_for(ending, HOLD_S + 4)) is grpc.StatusCode.UNAVAILABLE
         response = await port.stub.ListServiceInstances(ListServiceInstancesRequest(service="web", options=STALE))
         assert (rows(response), response.meta.known_leader) == (site.model.rows(WEB, "narrow"), False)
         if lost == "server":
             assert await status(port.list(Ask("instances", "db"), "narrow", **STALE)) is grpc.StatusCode.UNAVAILABLE
+        report = await asyncio.wait_for(staying, 5)
+        assert (rows(report), report.meta.known_leader) == (site.model.rows(WEB, "narrow"), False)
+        staying = await pending(stale.read(), 30)
         outage(begins=False)
+        assert (await asyncio.wait_for(staying, 30)).meta.known_leader
         site.model.change(WEB)
-        assert rows(await staying) == site.model.rows(WEB, "narrow")
+        assert rows(await stale.read()) == site.model.rows(WEB, "narrow")
         assert not port.forwarded
         stale.cancel()
 
@@ -318,3 +323,14 @@ async def test_a_partial_list_is_marked_if_the_down_policy_allows_the_call(tmp_p
         TOKEN.set("aaaaaaaa-0000-4000-8000-000000000009")
         response = await port.stub.ListServiceInstances(ListServiceInstancesRequest(service="web", options=STALE))
         assert (rows(response), response.meta.may_hide) == (site.model.rows(WEB, "anonymous"), True)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("options", [{}, STALE])
+@in_virtual_time
+async def test_a_blocking_read_with_the_index_of_another_cluster_sees_the_next_change(tmp_path, place, options):
+    async with port_at(tmp_path, place) as (site, port):
+        blocked = await pending(port.list(WEB, "narrow", wait_index=10**12, **options))
+        site.model.change(WEB)
+        assert await asyncio.wait_for(blocked, 2) == (site.model.rows(WEB, "narrow"), site.model.index)
