@@ -18,12 +18,13 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Entry, Topic, TopicKind
 from rostra.common.rpc.time_slices import in_slices
 from rostra.dns import metrics, question_log
-from rostra.dns.core.answer import ErrorCode, ExtendedError
+from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Target
+from rostra.dns.core.answers import with_target
 from rostra.dns.core.choices import Distance
-from rostra.dns.core.core import Core, OtherDatacenter, Outcome, OutsideName
+from rostra.dns.core.core import Core, OtherDatacenter, Outcome, OutsideName, RemoteTargets
 from rostra.dns.core.found_queries import NO_QUERIES, FoundQueries, FoundQuery, MissingQuery
 from rostra.dns.core.view_reader import GetView, MissingView
-from rostra.dns.core.wire import Transport
+from rostra.dns.core.wire import Rcode, Transport
 from rostra.dns.freshness import Freshness
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.rate_limit import RateLimit
@@ -41,13 +42,14 @@ MAX_ROUNDS: Final = 32
 MAX_REPORTED: Final = 4096
 """Maximum number of unusable addresses that are logged."""
 
-Needed: TypeAlias = MissingView | MissingQuery | OutsideName | OtherDatacenter
+Needed: TypeAlias = MissingView | MissingQuery | OutsideName | OtherDatacenter | RemoteTargets
 """What has to happen before there is a response."""
 
 Send: TypeAlias = Callable[[bytes | None], None]
 """Takes the response to a deferred message; None if no response is due."""
 
 _TOO_OLD: Final = "no server answers, and the last answer is older than max_stale"
+_TOO_FAST: Final = "the catalog changes faster than it can be read"
 
 _log = logging.getLogger("rostra.dns")
 
@@ -76,7 +78,7 @@ class Responder:
     ) -> None:
         """``responder_for`` returns the responder of another datacenter, or raises ``NoPath``. Without ``queries``, names of prepared
         queries do not exist. The responder of another datacenter gets that of the agent's own as ``home``."""
-        self._is_remote = home is not None
+        self._home = home
         self._shares: Shares = Shares() if home is None else home._shares
         self._queries = queries
         self._responder_for = responder_for
@@ -219,26 +221,62 @@ class Responder:
                     outcome = self._respond(message, transport, self._with(here), client, found=found)
                 case MissingView():
                     try:
-                        views = await self._read_within_share(outcome.topics)
-                        if outcome.render is not None:
-                            await render(views, outcome.render)
-                        here.update(zip(outcome.topics, views, strict=True))
+                        here.update(await self._fetch(outcome))
                     except RostraError as error:
                         outcome = self._read_failed(outcome, error, message, transport, client)
                     else:
                         outcome = self._respond(message, transport, self._with(here), client, found=found)
                 case OtherDatacenter():
                     return await self._forward(outcome.datacenter, message, transport, client)
+                case RemoteTargets():
+                    answer = await (self._home or self)._with_remote_targets(outcome.answer, client)
+                    outcome = self.core.finish(outcome.request, answer, transport, recursion=self._recursion.serves(client))
                 case OutsideName():
                     answer = await self._recursion.complete(outcome, self._shares)
                     return self.core.complete(outcome, answer, transport)
                 case _:
                     return outcome
-        reason = ExtendedError(ErrorCode.NOT_READY, "the catalog changes faster than it can be read")
-        return self._fail(message, transport, reason, client)
+        return self._fail(message, transport, _reason(NotReady(_TOO_FAST)), client)
+
+    async def _with_remote_targets(self, answer: Answer, client: str) -> Answer:
+        """Adds the records of targets in other datacenters. A loop of aliases ends, because each target counts those before it."""
+
+        async def resolve(target: Target) -> Answer:
+            try:
+                responder = self._responder_for(target.datacenter) if self._responder_for and self.core.knows(target.datacenter) else self
+                return await responder._resolve(target, client)
+            except RostraError as error:
+                return Answer(Rcode.SERVFAIL, authoritative=False, error=_reason(error))
+
+        while targets := answer.remote:
+            answer = replace(answer, remote=())
+            for target, rest in zip(targets, await asyncio.gather(*map(resolve, targets)), strict=True):
+                answer = with_target(answer, target, rest, self.settings)
+        return answer
+
+    async def _resolve(self, target: Target, client: str) -> Answer:
+        """Answers for a target from this responder's views. Raises ``RostraError``."""
+        here: dict[Topic, View] = {}
+        found: dict[str, FoundQuery | None] = {}
+        for _ in range(MAX_ROUNDS):
+            self.freshness.update()
+            get_view = self._with(here) if self.freshness.answers_at_once else here.get
+            try:
+                return self.core.resolve(target, get_view, found, cut_off=self.freshness.cut_off and not found)
+            except MissingQuery as missing:
+                found[missing.query] = await self._run(missing.query, client)
+            except MissingView as missing:
+                here.update(await self._fetch(missing))
+        raise NotReady(_TOO_FAST)
+
+    async def _fetch(self, missing: MissingView) -> Mapping[Topic, View]:
+        views = await self._read_within_share(missing.topics)
+        if missing.render is not None:
+            await render(views, missing.render)
+        return dict(zip(missing.topics, views, strict=True))
 
     async def _read_within_share(self, topics: Sequence[Topic]) -> Sequence[View]:
-        if not self._is_remote:
+        if self._home is None:
             return await self.read(topics)
         with self._shares.waiting_for(f"datacenter {self.settings.datacenter}", self.settings.max_pending):
             return await self.read(topics)

@@ -140,7 +140,7 @@ class DnsRole:
         found = self._responders.get(datacenter)
         if found is None or found[0] is not reader:
             settings = replace(self._settings, datacenter=datacenter)
-            core, recursion = Core(settings, self._source), make_recursion(settings, self._source)
+            core, recursion = Core(settings, self._source, home=self._settings.datacenter), make_recursion(settings, self._source)
             responder = Responder(core, reader, recursion, queries=self._queries, home=self._responder)
             found = self._responders[datacenter] = (reader, responder)
         return found[1]

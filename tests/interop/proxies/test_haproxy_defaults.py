@@ -1,4 +1,4 @@
-"""HAProxy with a default ``resolvers`` section serves a service whose addresses do not fit into 512 bytes."""
+"""HAProxy serves a service whose addresses exceed its default payload size, or the one that the manual advises."""
 
 import subprocess
 from contextlib import ExitStack
@@ -16,8 +16,9 @@ from ...process.harness.running import Running
 from ..stack.isolation import own_folder
 from .balancers import with_proxies
 
-INSTANCES = sized(60, full=1000)
-NAMES = {8081: "four.service", 8082: "six.service", 8083: "four.query", 8084: "six.query"}
+INSTANCES = sized(520, full=1000)
+NAMES = {8081: "four.service", 8082: "six.service", 8083: "four.query", 8084: "six.query", 8085: "four.service", 8086: "six.service"}
+WITH_ADVISED_SIZE = (8085, 8086)
 COMMON = """
 global
     maxconn 100
@@ -28,15 +29,18 @@ defaults
     timeout server 30s
 resolvers agent
     nameserver agent {address}
+resolvers advised
+    nameserver agent {address}
+    accepted_payload_size 8192
 frontend instances
     bind :::80 v4v6
     http-request return content-type text/plain lf-string %[dst]
 """
 LISTENER = """
-listen {name}
+listen port-{port}
     bind 127.0.0.1:{port}
     balance roundrobin
-    server-template s 40 {name}.consul:80 resolvers agent init-addr none
+    server-template s 40 {name}.consul:80 resolvers {resolvers} init-addr none
 """
 
 
@@ -58,7 +62,10 @@ def test_large_services_and_prepared_queries_are_served_over_ipv4_and_ipv6() -> 
                 agent.api.register(f"{service}-{number}", pattern.format(*divmod(number, 200)), Service={"Service": service})
             agent.api.ask("POST", "/v1/query", {"Name": service, "Service": {"Service": service}}).raise_for_status()
         file = directory / "haproxy.cfg"
-        listeners = "".join(LISTENER.format(name=name, port=port) for port, name in NAMES.items())
+        listeners = "".join(
+            LISTENER.format(name=name, port=port, resolvers="advised" if port in WITH_ADVISED_SIZE else "agent")
+            for port, name in NAMES.items()
+        )
         file.write_text(COMMON.format(address=f"{HOST}:{agent.ports.dns}") + listeners)
         haproxy = Running(Program(["haproxy"]), directory, ["-db", "-f", str(file)])
         stack.callback(haproxy.kill)

@@ -37,6 +37,19 @@ class ExtendedError(Struct, frozen=True):
     text: str
 
 
+class Target(Struct, frozen=True):
+    """A name in our domains that a CNAME or an SRV record refers to."""
+
+    labels: tuple[bytes, ...]
+    qtype: int
+    datacenter: str
+    """In lower case: the one that the name includes, or else the agent's own."""
+    aliases: int
+    """The number of CNAMEs that have led to the name; 0 for the target of an SRV record."""
+    ttl_of: bytes = b""
+    """The body of the record whose TTL replaces those of the target's records, if any."""
+
+
 class Answer(Struct, frozen=True, gc=False):
     """RRsets. The answer section has ``answer`` first, in order, then some or all of ``choices``. ``owner`` owns the choices (empty: the
     qname)."""
@@ -57,6 +70,8 @@ class Answer(Struct, frozen=True, gc=False):
     """Target of the last CNAME in ``answer``, if it has yet to be followed."""
     targets: tuple[tuple[bytes, ...], ...] = ()
     """SRV targets that may be in our domains and whose addresses have yet to be added."""
+    remote: tuple[Target, ...] = ()
+    """Targets whose records have yet to be added from the views of another datacenter."""
     outside: tuple[bytes, ...] | None = None
     """The name outside of our domains that a recursor has yet to resolve, if there is one."""
     is_undecided: bool = False
@@ -87,3 +102,5 @@ class Question(Struct, frozen=True):
     """Distance to a node, if the nearest instances come first."""
     found: FoundQueries
     """What the prepared queries found that this question needs."""
+    home: str
+    """The agent's own datacenter, in lower case. The views are those of ``settings.datacenter``."""

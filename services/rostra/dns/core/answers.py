@@ -11,7 +11,7 @@ from typing import Final, assert_never
 
 from msgspec.structs import replace
 
-from rostra.dns.core.answer import Answer, Question
+from rostra.dns.core.answer import Answer, Question, Target
 from rostra.dns.core.common_answers import empty_name, no_name
 from rostra.dns.core.infrastructure import answer_apex, answer_name_server, answer_outside
 from rostra.dns.core.names import AddressName, Apex, EmptyName, Form, NameServer, NodeName, QueryName, ServiceName, UnknownName, read_form
@@ -19,6 +19,7 @@ from rostra.dns.core.node_answers import answer_address, answer_node, answer_rev
 from rostra.dns.core.query_answers import answer_query
 from rostra.dns.core.records import Record, with_ttl_of
 from rostra.dns.core.service_answers import answer_service
+from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import RRType, pack_name
 from rostra.dns.core.zone import Zone
 
@@ -83,53 +84,74 @@ def _answer_form(question: Question) -> Answer:
             assert_never(form)
 
 
-def _follow(question: Question, answer: Answer, alias: tuple[bytes, ...], aliases: int) -> Answer:
-    """Adds the records of the CNAME's target (RFC 1034 section 4.3.2, 3a). The response code is that of the last name (RFC 6604)."""
-    asks_all = question.settings.compat.alias_addresses
-    further = _about(question, alias, RRType.A if asks_all else question.qtype)
-    if further.form is None:
-        return replace(answer, outside=alias)
-    if aliases > MAX_ALIASES:
-        return answer
-    rest = answer_question(further, aliases)
-    if question.settings.compat.alias_ttl and isinstance(question.form, ServiceName | QueryName):
-        rest = _with_ttl_of(rest, answer.answer[-1].body)
-    owner = pack_name(alias)
+def answer_target(question: Question, target: Target) -> Answer:
+    """Answers for a target with the views of ``question``. An alias behind an SRV target is not followed."""
+    zone, form = locate(target.labels, question.zones, question.settings.datacenter)
+    return answer_question(replace(question, labels=target.labels, qtype=target.qtype, zone=zone, form=form), target.aliases or MAX_ALIASES)
+
+
+def with_target(answer: Answer, target: Target, rest: Answer, settings: DnsSettings) -> Answer:
+    """Adds ``rest``, the answer for a target. After a CNAME, the response code is that of the last name (RFC 6604)."""
+    if target.ttl_of:
+        rest = _with_ttl_of(rest, target.ttl_of)
+    owner = pack_name(target.labels)
+    is_cacheable = answer.is_cacheable and rest.is_cacheable
+    if not target.aliases:
+        chosen = (Record(owner, choice.body) for choice in rest.choices.records)
+        fixed = (record for record in _owned(rest.answer, owner) if record.owner == owner)
+        return replace(answer, additional=(*answer.additional, *chosen, *fixed), is_cacheable=is_cacheable)
     return replace(
         rest,
         answer=answer.answer + _owned(rest.answer, owner),
         owner=rest.owner or owner,
-        authority=() if asks_all else rest.authority,
+        authority=() if settings.compat.alias_addresses else rest.authority,
         additional=_owned(rest.additional, owner),
-        is_cacheable=answer.is_cacheable and rest.is_cacheable,
+        error=rest.error or answer.error,
+        is_cacheable=is_cacheable,
     )
+
+
+def _follow(question: Question, answer: Answer, alias: tuple[bytes, ...], aliases: int) -> Answer:
+    """Adds the records of the CNAME's target (RFC 1034 section 4.3.2, 3a)."""
+    compat = question.settings.compat
+    datacenter = _datacenter_of(alias, question)
+    if not datacenter:
+        return replace(answer, outside=alias)
+    if aliases > MAX_ALIASES:
+        return answer
+    ttl_of = answer.answer[-1].body if compat.alias_ttl and isinstance(question.form, ServiceName | QueryName) else b""
+    return _add(question, answer, Target(alias, RRType.A if compat.alias_addresses else question.qtype, datacenter, aliases, ttl_of))
 
 
 def _with_targets(question: Question, answer: Answer) -> Answer:
     """Adds the addresses of SRV targets in our domains (RFC 2782, "Additional Data")."""
-    additional: list[Record] = []
-    is_cacheable = answer.is_cacheable
-    targets = (_about(question, labels, RRType.A) for labels in answer.targets)
-    for target in islice((target for target in targets if target.form is not None), MAX_TARGETS):
-        owner = pack_name(target.labels)
+    ours = ((labels, found) for labels in answer.targets if (found := _datacenter_of(labels, question)))
+    for labels, datacenter in islice(ours, MAX_TARGETS):
+        ttl_of = answer.choices.records[0].body if question.settings.compat.alias_ttl else b""
         for qtype in (RRType.A, RRType.AAAA):
-            rest = answer_question(replace(target, qtype=qtype), MAX_ALIASES)
-            if question.settings.compat.alias_ttl:
-                rest = _with_ttl_of(rest, answer.choices.records[0].body)
-            additional += (Record(owner, choice.body) for choice in rest.choices.records)
-            additional += (record for record in _owned(rest.answer, owner) if record.owner == owner)
-            is_cacheable = is_cacheable and rest.is_cacheable
-    return replace(answer, additional=answer.additional + tuple(additional), is_cacheable=is_cacheable)
+            answer = _add(question, answer, Target(labels, qtype, datacenter, aliases=0, ttl_of=ttl_of))
+    return answer
 
 
-def _about(question: Question, labels: tuple[bytes, ...], qtype: int) -> Question:
-    zone, form = locate(labels, question.zones, question.settings.datacenter)
-    return replace(question, labels=labels, qtype=qtype, zone=zone, form=form)
+def _add(question: Question, answer: Answer, target: Target) -> Answer:
+    if target.datacenter != question.settings.datacenter.lower():
+        return replace(answer, remote=(*answer.remote, target))
+    return with_target(answer, target, answer_target(question, target), question.settings)
+
+
+def _datacenter_of(labels: tuple[bytes, ...], question: Question) -> str:
+    """Returns the datacenter that would answer if this agent were asked for the name, because resolvers cache a target's records under
+    that name. Returns an empty string for a name outside of our domains."""
+    _, form = locate(labels, question.zones, question.home)
+    if form is None:
+        return ""
+    return form.datacenter if isinstance(form, UnknownName) and form.datacenter else question.home
 
 
 def _with_ttl_of(rest: Answer, body: bytes) -> Answer:
     answer = tuple(record._replace(body=with_ttl_of(record.body, body)) for record in rest.answer)
-    return replace(rest, answer=answer, choices=rest.choices.with_ttl_of(body))
+    remote = tuple(replace(target, ttl_of=body) for target in rest.remote)
+    return replace(rest, answer=answer, choices=rest.choices.with_ttl_of(body), remote=remote)
 
 
 def _owned(records: tuple[Record, ...], owner: bytes) -> tuple[Record, ...]:

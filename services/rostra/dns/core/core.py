@@ -17,8 +17,8 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
-from rostra.dns.core.answers import answer_question, locate
+from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question, Target
+from rostra.dns.core.answers import answer_question, answer_target, locate
 from rostra.dns.core.choices import Distance
 from rostra.dns.core.found_queries import NO_QUERIES, FoundQueries, MissingQuery
 from rostra.dns.core.infrastructure import refusal
@@ -55,7 +55,14 @@ class OtherDatacenter(Struct, frozen=True):
     datacenter: str
 
 
-Outcome: TypeAlias = bytes | MissingView | MissingQuery | OutsideName | OtherDatacenter | None
+class RemoteTargets(Struct, frozen=True):
+    """``answer`` refers to names in other datacenters. The caller adds their records, and then calls ``Core.finish``."""
+
+    request: Request
+    answer: Answer
+
+
+Outcome: TypeAlias = bytes | MissingView | MissingQuery | OutsideName | OtherDatacenter | RemoteTargets | None
 """The response, or what has to happen first: read views, execute a prepared query, ask a recursor, or ask another datacenter. None: the
 message is dropped, because it deserves no response."""
 
@@ -130,10 +137,14 @@ class _AnswerCache:
 class Core:
     """Answers messages from views. The argument ``recursion`` says whether the client of a message may use recursors."""
 
-    def __init__(self, settings: DnsSettings, source: random.Random, knows: Callable[[str], bool] = lambda _datacenter: False) -> None:
-        """``knows`` returns whether another datacenter can be reached, by name."""
+    def __init__(
+        self, settings: DnsSettings, source: random.Random, knows: Callable[[str], bool] = lambda _datacenter: False, home: str = ""
+    ) -> None:
+        """``knows`` returns whether another datacenter can be reached, by name. The core of another datacenter gets the agent's own as
+        ``home``."""
         self.settings = settings
-        self._knows = knows
+        self.knows = knows
+        self._home = (home or settings.datacenter).lower()
         self.finds_addresses: Callable[[], bool] = lambda: True
         """Returns whether the server has a topic for each address."""
         self._source = source
@@ -189,10 +200,12 @@ class Core:
             zone, form = locate(request.labels, self.zones, self.settings.datacenter)
         settings = self.settings
         datacenter = form.datacenter if type(form) is UnknownName else ""
-        if datacenter and self._knows(datacenter):
+        if datacenter and self.knows(datacenter):
             return OtherDatacenter(datacenter)
         views = ViewReader(get_view, finds_addresses=form is None and self.finds_addresses())
-        question = Question(request.labels, request.qtype, zone, form, settings, self.zones, self._source, views, self._distance, found)
+        question = Question(
+            request.labels, request.qtype, zone, form, settings, self.zones, self._source, views, self._distance, found, self._home
+        )
         try:
             answer = refusal(request, settings) or answer_question(question)
         except (MissingView, MissingQuery) as missing:
@@ -201,6 +214,8 @@ class Core:
             return missing.with_traceback(None)  # with the frame of the caller, which keeps the outcome, it would be a cycle
         if cut_off and answer.authoritative:
             answer = replace(answer, error=_stale(answer))
+        if answer.remote:
+            return RemoteTargets(request, answer)
         if answer.outside is not None and recursion and request.recursion_desired:
             return OutsideName(request, answer.outside, answer, allowed_size(request, transport, settings))
         response, reordering = fit(request, answer, transport, settings, self._source, recursion)
@@ -209,6 +224,21 @@ class Core:
             compose = (reordering or partial(self._compose, request, answer, transport, recursion)) if has_orders else None
             self._cache.put(key, _CachedAnswer(tuple(views.dependencies), response[2:], compose, epoch))
         return response
+
+    def resolve(self, target: Target, get_view: GetView, found: FoundQueries, *, cut_off: bool) -> Answer:
+        """Answers for a target that another core has left open. Raises ``MissingView`` or ``MissingQuery``."""
+        views = ViewReader(get_view)
+        blank = Question(
+            (), target.qtype, self.zones[0], None, self.settings, self.zones, self._source, views, self._distance, found, self._home
+        )
+        answer = answer_target(blank, target)
+        return replace(answer, error=_stale(answer)) if cut_off else answer
+
+    def finish(self, request: Request, answer: Answer, transport: Transport, *, recursion: bool) -> bytes | OutsideName:
+        """Returns the response for an answer that is not cached, unless a recursor has to complete it."""
+        if answer.outside is not None and recursion and request.recursion_desired:
+            return OutsideName(request, answer.outside, answer, allowed_size(request, transport, self.settings))
+        return self._fit(request, answer, transport, recursion)
 
     def forget_unused(self) -> None:
         """Drops the cached answers that were not used since the last call."""
@@ -223,10 +253,7 @@ class Core:
 
     def fail_reverse(self, request: Request, transport: Transport, error: ExtendedError, *, recursion: bool) -> bytes | OutsideName:
         """``fail`` for a reverse lookup whose address could not be read from the catalog. A recursor may still resolve it."""
-        answer = undecided_address(request.labels, error)
-        if recursion and request.recursion_desired:
-            return OutsideName(request, request.labels, answer, allowed_size(request, transport, self.settings))
-        return self._fit(request, answer, transport, recursion)
+        return self.finish(request, undecided_address(request.labels, error), transport, recursion=recursion)
 
     def complete(self, outside: OutsideName, answer: Answer, transport: Transport) -> bytes:
         """Returns the response to a question that a recursor has resolved."""

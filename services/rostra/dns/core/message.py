@@ -50,6 +50,8 @@ _OPT: Final = struct.Struct("!BHHIH")
 _OPTION: Final = struct.Struct("!HH")
 _BODY: Final = attrgetter("body")
 _CUT: Final = ExtendedError(ErrorCode.OTHER, "cut to fit")
+_HAPROXY_EDNS: Final = (Edns(UDP_SIZE), Edns(8192))
+"""HAProxy's default, and the size that the manual advises. Resolvers that retry over TCP offer the sizes between them."""
 
 
 class Reordering(Struct, frozen=True, gc=False):
@@ -259,16 +261,16 @@ def _count_fitting(drawn: Sequence[Choice], room: int, excess: int) -> int:
 
 
 def _takes_partial_addresses(request: Request, transport: Transport, settings: DnsSettings) -> bool:
-    """Returns whether the query looks like HAProxy's default one. HAProxy discards addresses with TC, and does not retry over TCP.
+    """Returns whether the query looks like one of HAProxy. HAProxy discards addresses with TC, and does not retry over TCP.
 
-    Other clients that offer 512 bytes still get TC: Unbound sets DO, and dig sets AD.
+    Other clients that offer these sizes still get TC: Unbound sets DO, and dig sets AD.
     """
     return (
         settings.partial_addresses
         and transport is Transport.UDP
         and request.qtype in (RRType.A, RRType.AAAA)
         and request.flags == RD
-        and request.edns == Edns(UDP_SIZE)
+        and request.edns in _HAPROXY_EDNS
     )
 
 

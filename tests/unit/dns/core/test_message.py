@@ -8,6 +8,7 @@ import dns.message
 import dns.rcode
 import pytest
 
+from rostra.common.model.catalog import Node
 from rostra.dns.core.settings import Compatibility, DnsSettings
 from rostra.dns.core.wire import Transport
 
@@ -199,3 +200,12 @@ def test_dnssec_ok_and_checking_disabled_come_back(sixty: Catalog) -> None:
 def test_a_cut_answer_says_so_in_words_where_there_is_edns(sixty: Catalog) -> None:
     response = Asker(sixty).ask("web.service.consul", "SRV", edns=512)
     assert [option.to_text() for option in response.options] == ["EDE 0 (Other): cut to fit"]
+
+
+@pytest.mark.ci
+def test_only_the_payload_sizes_of_haproxy_get_partial_addresses() -> None:
+    catalog = Catalog()
+    catalog.add(*(make_instance(Node(f"n{number}", f"10.0.{number // 200}.{number % 200}"), "web") for number in range(520)))
+    asker = Asker(catalog)
+    assert [size for size in (512, 1232, 4096, 8192) if is_truncated(asker.ask("web.service.consul", edns=size))] == [1232, 4096]
+    assert is_truncated(asker.ask("web.service.consul", edns=8192, want_dnssec=True))

@@ -99,7 +99,7 @@ DNS = (
         field="dns.recursor_strategy", choices=("sequential", "random"), reloadable=True),
     Key(WORKS, "dns_config.allow_recursion", Kind.NETWORKS, NOT_PUBLIC_NETWORKS, "Networks whose clients may use the recursors.",
         field="dns.allow_recursion", why="Consul forwards queries from all clients, which makes it an open resolver", reloadable=True),
-    Key(WORKS, "dns_config.partial_addresses", BOOL, True, "Omit TC from A and AAAA responses to clients that offer 512 bytes over EDNS.",
+    Key(WORKS, "dns_config.partial_addresses", BOOL, True, "Omit TC from A and AAAA responses if the EDNS size is 512 or 8192 bytes.",
         field="dns.partial_addresses", why="HAProxy discards truncated addresses, and does not retry over TCP", reloadable=True),
     Key(WORKS, "dns_config.edns_size_max", INT, 65507, "Maximum UDP response size in bytes, even if the client allows more.",
         field="dns.edns_size_max", minimum=512, maximum=65535, reloadable=True),
