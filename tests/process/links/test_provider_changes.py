@@ -16,7 +16,7 @@ from tests.process.harness.http import index_of
 from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
-from .clusters import WEB_ADDRESS, Pair
+from .clusters import WEB_ADDRESS, Pair, pair_in
 
 
 def wait_for_new_data(pair: Pair, name: str = "west") -> None:
@@ -100,6 +100,23 @@ def test_rotate_all_keeps_only_the_named_links(pair: Pair) -> None:
     if sized(False, full=True):  # the next report can take a minute
         wait_for_current_authority(pair)
     wait_for_new_data(pair)
+
+
+def test_a_provider_that_awaits_its_restore_is_down_and_not_revoked(tmp_path: Path) -> None:
+    with pair_in(tmp_path) as pair:
+        reader, provider, backup = pair.reader.first, pair.provider, str(tmp_path / "saved.snap")
+        pair.link()
+        eventually(lambda: all(reader.dns.addresses("web.service.west.consul") == [WEB_ADDRESS] for _ in range(5)), SOON_S)
+        provider.first.cli("snapshot", "save", backup)
+        provider.first.destroy()
+        provider.first.start(f"-init-from={provider.secrets}/cluster.json", "-bootstrap-expect=1").serves()
+        reader.process.wait_for_line("link report failed.*(new cluster|refused.*no member)", SOON_S)
+        assert pair.reader.links("outbound")["west"]["State"] == "down"
+        assert reader.dns.addresses("web.service.west.consul") == [WEB_ADDRESS]
+        provider.first.cli("snapshot", "restore", f"-key-file={provider.secrets}/backup.key", backup)
+        wait_for_new_data(pair)
+        provider.first.cli("link", "revoke", "east")
+        wait_for_refusal(pair)
 
 
 def test_a_link_recovers_after_the_provider_loses_all_servers(pair: Pair, mode: str, tmp_path: Path) -> None:

@@ -10,14 +10,11 @@ import pytest
 
 from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.harness.defaults import SOON_S
-from tests.support.sizes import IS_FULL
 from tests.support.waiting import eventually
 
 from .clusters import pair_in
 
 LIFETIME_S = 20
-
-pytestmark = pytest.mark.skipif(not IS_FULL, reason="needs TESTS_FULL_SIZE=1; tests/unit/catalog/links has both rules")
 
 
 def test_a_link_heals_after_a_partition_that_outlasts_its_certificate(tmp_path: Path) -> None:

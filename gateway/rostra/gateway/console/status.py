@@ -132,7 +132,7 @@ class Status(Subject):
         try:
             (view,) = (await self._backends.reader.read(request.rights.see((RUNNERS,)), Consistency.STALE, timeout_s=ANSWER_S)).views
         except RostraError:
-            return {}
+            return {"external": verdicts.unanswered("no server has listed the check runners")}
         runners = of_runners([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
         try:
             async with asyncio.timeout(ANSWER_S):

@@ -54,12 +54,14 @@ class ProviderSession:
         self._channels: weakref.WeakSet[RenewableChannel] = weakref.WeakSet()
         self._last_address = ""
         """The admission port that responded last. It is asked first."""
+        self._cluster = ""
+        """The provider's last cluster ID. It lets a provider that has lost its data tell this link from a revoked one."""
 
     async def report(self, link: ClusterLink, *, is_quiet: bool) -> ClusterLink:
         key = link.private_key.encode()
         try:
             context = client_context(authorities="".join(link.authorities))
-            report = Renew(link.member, public_part(key).decode(), token="", quiet=is_quiet)
+            report = Renew(link.member, public_part(key).decode(), token="", quiet=is_quiet, member_of=self._cluster)
             read_public_key(report.key.encode())
         except (*INVALID_PEM, RostraError):
             raise Unavailable("the link's stored key or CA is corrupt: remove the link, and add it again") from None
@@ -68,6 +70,7 @@ class ProviderSession:
             answer = await self._environment.ask(address, context, link.server_name, partial(signed, report, key))
             _credentials_in(answer, link)
             self._last_address = address
+            self._cluster = answer.cluster
             return answer
 
         addresses = sorted(at_hosts(link.issuers, link.hosts), key=lambda address: address != self._last_address)

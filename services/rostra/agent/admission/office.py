@@ -132,7 +132,7 @@ class Office:
             request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet, member_of=request.member_of
         )
         if known.is_link:
-            return self._for_link(secrets or reports.secrets(), request.node.lower(), request.key)
+            return replace(self._for_link(secrets or reports.secrets(), request.node.lower(), request.key), cluster=reports.cluster)
         if known.is_edge and request.replica_state == STOPPED:
             await reports.sign_off(request.node)
             log.info("a replica has signed off", extra={"node": request.node})

@@ -20,7 +20,7 @@ from rostra.common.model.cluster_ids import is_renamed
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.servers import cluster_tag
 from rostra.common.model.troubles import awaits_restore
-from rostra.errors import PermissionDenied
+from rostra.errors import PermissionDenied, Unavailable
 
 
 class Reports:
@@ -55,6 +55,8 @@ class Reports:
         token, heritage = store.access.member(node), store.access.heritage
         if token is not None and token.is_link:
             return await self._take_from_link(token, report, is_signed=is_signed, is_quiet=is_quiet), heritage
+        if token is None and not secret and self._is_new_to(member_of):  # only links send no secret, and a refusal empties their caches
+            raise Unavailable(BEGUN_ANEW)
         if token is None or not member_name(token) or digest(token.secret_id) != digest(secret):
             reason = BEGUN_ANEW if self._is_new_to(member_of) else "it was removed, or its credential has ended"
             raise PermissionDenied(f"{node} is no member of the cluster: {reason}")

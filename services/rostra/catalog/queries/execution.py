@@ -9,7 +9,6 @@ import asyncio
 import random
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from itertools import chain, islice
 from typing import Any, Final
@@ -35,7 +34,7 @@ from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.common.rpc.pages import NamedPage, Page
 from rostra.common.rpc.time_slices import in_slices, sorted_in_slices
-from rostra.errors import BadRequest, RostraError
+from rostra.errors import BadRequest, RostraError, Timeout, Unavailable
 from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
@@ -134,15 +133,21 @@ class QueryExecution:
     async def _fail_over(
         self, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse
     ) -> None:
-        """Asks the other datacenters in turn until one has instances. One that does not answer counts as one without any. Stops when the
-        time of the request is not enough for another one."""
+        """Asks the other datacenters in turn until one has instances. An unreachable one counts as one without any, as in Consul. Any
+        other failure is raised if no instance is found. Stops when the time of the request is not enough for another datacenter."""
+        refusal: RostraError | None = None
         clock = asyncio.get_running_loop().time
         end = clock() + (request.header.timeout_ms / 1000 or call_limit_s(HOLD_S)) - DATACENTER_S
         for datacenter in await self._others(query.service.failover):
             if answer.instances or clock() > end:
-                return
-            with suppress(RostraError):
+                break
+            try:
                 await self._ask(datacenter, query, request, answer)
+            except RostraError as error:
+                if not isinstance(error, Unavailable | Timeout) or self._datacenters.is_refused(datacenter):
+                    refusal = refusal or error
+        if refusal is not None and not answer.instances:
+            raise refusal
 
     async def _ask(
         self, datacenter: str, query: PreparedQuery, request: queries_pb2.ExecuteQueryRequest, answer: queries_pb2.ExecuteQueryResponse

@@ -21,6 +21,7 @@ from rostra.catalog.serving.datacenter_route import DatacenterRoute
 from rostra.catalog.serving.link_route import LinkRoute, OutgoingLink
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
+from rostra.common.model.links import LinkState
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.nearness import distances_from
 from rostra.common.model.servers import Datacenter, DatacenterHealth, is_server, server_address
@@ -108,6 +109,10 @@ class DatacenterRouter:
     def is_link(self, datacenter: str) -> bool:
         return datacenter.lower() in self._links
 
+    def is_refused(self, datacenter: str) -> bool:
+        """Whether it is a link that its provider has revoked."""
+        return self.is_link(datacenter) and self._links[datacenter.lower()].link.state is LinkState.REFUSED
+
     def take_links(self, links: Sequence[OutgoingLink], connect: Callable[[OutgoingLink, str], aio.Channel]) -> None:
         """Keeps a route for each of these links, and ends the calls of all others. ``connect`` makes a filtered channel to an address."""
         former, self._links = self._links, {}
@@ -146,13 +151,17 @@ class DatacenterRouter:
             self._tell(found)
 
     async def _list_wan(self) -> Sequence[Datacenter]:
-        """The WAN datacenters, nearest first. Only this one if there is no WAN pool, or if gossip does not answer."""
+        """The WAN datacenters, nearest first. While gossip does not answer, returns its last list, or raises if there is none."""
         own = self._identity.datacenter
         try:
             members, _ = await self._gossip.list_members(WAN)
             coordinates = await self._gossip.list_coordinates(WAN)
-        except RostraError:
+        except BadRequest:  # there is no WAN pool
             return [Datacenter(own)]
+        except RostraError:
+            if not self._wan:
+                raise
+            return self._wan
         return by_distance(own, f"{self._identity.name}.{own}", members, coordinates)
 
     async def follow(self, tell: Callable[[Sequence[Datacenter]], None]) -> None:
@@ -201,6 +210,14 @@ class DatacenterRouter:
         """``forward`` for a read that has less time than a route needs to move: also asks further servers if the chosen one fails or
         does not answer soon. Their answers count only if ``meta`` shows a leader. Two round trips are added to ``within_s``."""
         route = await self._route(datacenter)
+        try:
+            return await self._ask_several(route, method, request, within_s)
+        except RostraError:
+            if not route.is_closed:
+                raise
+        return await self._ask_several(await self._route(datacenter), method, request, within_s)  # a new certificate has replaced the route
+
+    async def _ask_several(self, route: DatacenterRoute, method: RemoteMethod, request: Any, within_s: float) -> Any:
         await route.opened()
         within_s += 2 * route.round_trip_s
 

@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, TypeVar
 
-from rostra.errors import RostraError, Timeout
+from rostra.errors import RostraError, Timeout, Unavailable
 
 T = TypeVar("T")
 
 
 async def first_answer(calls: Sequence[Callable[[], Coroutine[Any, Any, T]]], *, next_after_s: float, within_s: float) -> T:
-    """Returns the first answer. The next call begins when one fails, or when none has answered for ``next_after_s``. Raises the last error
-    when all have failed, and ``Timeout`` after ``within_s``."""
+    """Returns the first answer. The next call begins when one fails, or when none has answered for ``next_after_s``. When all have failed,
+    or after ``within_s``, raises the first refusal, or else the last error or ``Timeout``."""
     clock = asyncio.get_running_loop().time
     end = clock() + within_s
     coming = list(calls)
@@ -28,10 +28,13 @@ async def first_answer(calls: Sequence[Callable[[], Coroutine[Any, Any, T]]], *,
                 running, timeout=min(next_after_s, patience_s) if coming else patience_s, return_when=asyncio.FIRST_COMPLETED
             )
             for task in done:
+                if task.cancelled():  # its channel was closed
+                    continue
                 try:
                     return task.result()
                 except RostraError as failure:
-                    error = failure
+                    if isinstance(error, Unavailable | Timeout):
+                        error = failure
         raise error
     finally:
         for task in running:

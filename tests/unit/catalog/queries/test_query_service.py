@@ -15,7 +15,7 @@ from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.rpc import pages
 from rostra.common.rpc.caller import acting_for
-from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, Timeout
+from rostra.errors import BadRequest, Busy, Conflict, NoPath, NotFound, PermissionDenied, Timeout, Unsupported
 from rostra.v1 import queries_pb2
 
 from ..conftest import stop
@@ -131,6 +131,9 @@ class Elsewhere:
     def is_link(self, datacenter):
         return False
 
+    def is_refused(self, datacenter):
+        return self._others[datacenter] is REVOKED
+
     def is_remote(self, datacenter):
         return datacenter != self.own
 
@@ -164,6 +167,15 @@ def book(*names):
 
 
 DOWN = Timeout("no answer")
+REVOKED = NoPath.of_link("dc2", "was refused by its provider")
+
+
+@pytest.mark.parametrize("error", [PermissionDenied("narrow token"), Busy("too many calls"), Unsupported("too large"), REVOKED], ids=str)
+async def test_a_refused_failover_is_an_error_unless_another_datacenter_has_instances(error):
+    query, request = PreparedQuery(ID_1, "q", service=ServiceQuery("web", QueryFailover(9))), queries_pb2.ExecuteQueryRequest()
+    with pytest.raises(type(error)):
+        await execution(book(), Elsewhere(dc2=error, dc3=book(), dc4=DOWN)).run(query, request)
+    assert (await execution(book(), Elsewhere(dc2=error, dc3=book("x"))).run(query, request)).datacenter == "dc3"
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,8 @@ from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
-from rostra.errors import NoLeader, NoPath, RostraError
+from rostra.errors import NoLeader, NoPath, RostraError, Unavailable
+from rostra.v1.queries_pb2 import ExecuteQueryRequest, ExecuteQueryResponse
 from rostra.views.callers import DownPolicy
 from rostra.views.hub import Hub
 from rostra.views.link_hub import LinkHub
@@ -204,3 +205,26 @@ async def test_the_error_of_a_provider_is_shortened_and_printable() -> None:
         await west.update()
         error = west.router.health("east").error
         assert ("first" in error, error.isprintable(), len(error)) == (True, True, 300)
+
+
+@in_virtual_time
+async def test_a_query_in_flight_survives_a_new_certificate() -> None:
+    async def execute(request, **_):
+        await asyncio.sleep(0.2)
+        return ExecuteQueryResponse(service="web")
+
+    async with linked() as west:
+        asking = asyncio.create_task(west.router.ask_soon(lambda channel: execute, ExecuteQueryRequest(), "east", 1.0))
+        await asyncio.sleep(0.1)
+        west.link.generation += 1
+        await west.update()
+        assert (await asking).service == "web"
+
+
+@in_virtual_time
+async def test_the_wan_datacenters_stay_listed_while_gossip_does_not_respond() -> None:
+    async with two_datacenters(east=1) as both:
+        router = both.west[0].role.datacenters
+        await asyncio.sleep(1)
+        with patch.object(router._gossip, "list_members", side_effect=Unavailable("gossip is down")):
+            assert [each.name for each in await router.list()] == ["west", "east"]

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from rostra.common.rpc.first_answer import first_answer
-from rostra.errors import NoPath, Timeout, Unavailable
+from rostra.errors import NoPath, PermissionDenied, Timeout, Unavailable
 
 
 class Server:
@@ -47,3 +47,11 @@ async def test_without_an_answer_the_last_error_or_the_time_limit_ends_it():
     with pytest.raises(Timeout):
         await first_answer([hangs], next_after_s=0.01, within_s=0.05)
     assert hangs.cancelled
+
+
+async def test_a_refusal_is_not_hidden_by_a_failed_server_or_a_closed_channel():
+    async def closed():
+        raise asyncio.CancelledError
+
+    with pytest.raises(PermissionDenied):
+        await first_answer([Server(PermissionDenied("no")), Server(NoPath()), closed], next_after_s=60.0, within_s=120.0)
