@@ -24,7 +24,7 @@ LABEL org.opencontainers.image.title="rostra" \
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends busybox curl jq libcap2-bin \
  && apt-get clean && rm -rf /var/lib/apt/lists/* \
- && for name in ash ifconfig ip nc netstat nslookup ps wget; do ln -s busybox /bin/$name; done \
+ && for name in ash ifconfig ip nc netstat nslookup ps sh wget; do ln -sf busybox /bin/$name; done \
  && cp /usr/bin/setpriv /opt/setpriv && setcap cap_net_bind_service=p /opt/setpriv
 # A new volume inherits the owner of its mount point. The Compose files mount three below /secrets.
 RUN groupadd --system --gid 10001 rostra \

@@ -36,9 +36,17 @@ def problem(asked: str, timeout_s: float) -> str:
     return "" if status.split()[1:2] == ["200"] else f"{asked}: {status or 'no answer'}"
 
 
+def _read(path: str) -> str:
+    try:
+        with open(path, errors="replace") as file:
+            return file.read()
+    except OSError:  # the process has exited
+        return ""
+
+
 def main() -> int:
-    with open("/proc/1/cmdline", errors="replace") as file:
-        asked = address(file.read().split("\0"), os.environ)
+    pids = [*_read("/proc/1/task/1/children").split(), "1"]  # an agent that a shell has started is a child of the entry point
+    asked = address("".join(_read(f"/proc/{pid}/cmdline") for pid in pids).split("\0"), os.environ)
     if asked and (reason := problem(asked, TIMEOUT_S)):
         print(reason)
         return 1

@@ -1,13 +1,12 @@
-"""The image in place of Consul's, on Docker. Only with ``TESTS_FULL_SIZE=1``; ``tests/unit/cli/test_image.py`` has the cheap cases."""
+"""The image in place of Consul's, on Docker. ``tests/unit/cli/test_image.py`` has the cheap cases."""
 
 from __future__ import annotations
 
 import json
 import os
+from functools import partial
 
 import pytest
-
-from tests.support.sizes import IS_FULL
 
 from . import image
 from .compose import with_image
@@ -15,7 +14,7 @@ from .discovery import wait_for
 from .docker import DockerMachine
 from .podman import Machine, machines_of
 
-pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 ACL = json.dumps({"acl": {"enabled": True, "default_policy": "deny", "tokens": {"initial_management": "secret"}}})
 CONFINED = ("--read-only", "--cap-drop=ALL", "--security-opt=no-new-privileges")
@@ -72,6 +71,34 @@ def check_other_entry_points(machine: Machine) -> None:
         assert "CONSUL_LOCAL_CONFIG.json:1" in refusal(machine, f"--env=CONSUL_LOCAL_CONFIG={ACL[:-1]}", *words)
 
 
+def check_stop_below_a_shell(machine: Machine) -> None:
+    machine.engine("run", "-d", "--name=target", image.NAME, "agent", "-dev", "-bind=0.0.0.0")
+    address = machine.engine("inspect", "--format={{.NetworkSettings.IPAddress}}", "target")
+
+    def is_listed(name: str, status: str) -> bool:
+        return name in machine.engine("exec", "target", "consul", "members", f"-status={status}")
+
+    agent = f"consul agent -retry-join={address} -retry-interval=1s"
+    cases = {
+        "command": (image.NAME, "sh", "-ec", f"source /dev/null\nset -o pipefail\n[[ a == a ]]\n{agent} | cat\necho done"),
+        "entrypoint": ("--entrypoint=/bin/sh", image.NAME, "-c", f"true && {agent}"),
+        "script": ("--entrypoint=docker-entrypoint.sh", image.NAME, "sh", "-c", f"{agent} & wait"),
+    }
+    for name, words in cases.items():
+        machine.engine("run", "-d", f"--name={name}", f"--hostname={name}", *CONFINED, *words)
+        wait_for(f"{name} joins", partial(is_listed, name, "alive"))
+        machine.engine("stop", "--time=60", name)
+        wait_for(f"{name} has left", partial(is_listed, name, "left"))
+    machine.engine("kill", "target")
+
+
+def check_health_below_a_shell(machine: Machine) -> None:
+    machine.engine("run", "-d", "--name=frozen", image.NAME, "sh", "-c", "exec consul agent -dev -metrics-addr=127.0.0.1:9107")
+    wait_for("the agent responds", lambda: "alive" in machine.engine("exec", "frozen", "consul", "members"))
+    machine.engine("exec", "frozen", "sh", "-c", "python /opt/health.py && kill -STOP -1 && ! python /opt/health.py")
+    machine.engine("kill", "frozen")
+
+
 def check_unusable_mounts(machine: Machine) -> None:
     directory = machine.folder / "mounted"
     directory.mkdir(mode=0o700)
@@ -90,5 +117,7 @@ def test_image_follows_the_conventions_of_consuls() -> None:
         machine.engine("load", "--input", image.archive())
         check_server(machine)
         check_other_entry_points(machine)
+        check_stop_below_a_shell(machine)
+        check_health_below_a_shell(machine)
         check_unusable_mounts(machine)
         check_default_command_on_port_53(machine)

@@ -1,0 +1,62 @@
+"""Process 1 of a container whose command is another program, usually a shell that starts the agent.
+
+A shell ignores SIGTERM as process 1. Otherwise it dies without passing the signal on, and dumb-init and tini then end the container before
+the agent has left. Signalling the whole group does not help either: a script that forwards the signal would send the agent a second one,
+which aborts its leave. So this process signals only its children, and then the processes that a killed child leaves behind.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+FORWARDED: Final = frozenset({signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2})
+AWAITED: Final = FORWARDED | {signal.SIGCHLD}
+SI_KERNEL: Final = 0x80
+"""The origin of a terminal's signal, which the whole foreground process group has received."""
+
+
+def continue_below_init() -> None:
+    """Forks, and returns only in the child. The parent exits with the child, or with the last process that has taken its place."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED)
+    if child := os.fork():
+        sys.exit(_supervise(child))
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _supervise(child: int) -> int:
+    """Returns the exit code of the container."""
+    running, code = {child}, 0
+    origins: dict[int, int] = {}
+
+    def forward(number: int, pids: set[int]) -> None:
+        for pid in pids if origins[number] != SI_KERNEL else ():
+            with suppress(PermissionError):
+                os.kill(pid, number)
+
+    while running:
+        pid, status = os.waitpid(-1, os.WNOHANG)
+        if pid in running:
+            running.remove(pid)
+            code = os.waitstatus_to_exitcode(status)
+            if -code in origins:
+                orphans = _children() - running
+                forward(-code, orphans)
+                running |= orphans
+        elif not pid and (received := signal.sigwaitinfo(AWAITED)).si_signo in FORWARDED:
+            origins[received.si_signo] = received.si_code
+            forward(received.si_signo, running)
+    return code if code >= 0 else 128 - code
+
+
+def _children() -> set[int]:
+    found = set()
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            if int(stat.read_bytes().rpartition(b")")[2].split()[1]) == os.getpid():
+                found.add(int(stat.parent.name))
+    return found
