@@ -1,4 +1,4 @@
-"""The image and both Compose clusters on real Podman, with the commands of ``deploy/README.md``. Only with ``TESTS_FULL_SIZE=1``."""
+"""The image and both Compose clusters on real Podman, with the commands of ``deploy/README.md``."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from collections.abc import Callable
 import pytest
 
 from tests.process.deploy.previous import RELEASES
-from tests.support.sizes import IS_FULL
 from tests.support.waiting import eventually
 
 from ..stack.isolation import ROOT, Arguments, in_namespaces
@@ -21,7 +20,7 @@ from . import image
 from .compose import AGENTS, addresses, agents, curl, machine_with, servers_in_dns, servers_of, up
 from .podman import COMPOSE, ENCLOSE, LIMIT_S, require_podman
 
-pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 
 def with_image(test: Callable[Arguments, None]) -> Callable[Arguments, None]:

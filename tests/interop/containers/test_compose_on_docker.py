@@ -1,12 +1,10 @@
-"""The Compose files on Docker's engine, which restarts containers and runs their health checks. Only with ``TESTS_FULL_SIZE=1``."""
+"""The Compose files on Docker's engine, which restarts containers and runs their health checks."""
 
 from __future__ import annotations
 
 import json
 
 import pytest
-
-from tests.support.sizes import IS_FULL
 
 from ...process.pages.page import blocks
 from ..stack.isolation import ROOT
@@ -17,7 +15,7 @@ from .discovery import ROSTRA, in_dns, serve, wait_for
 from .docker import DockerMachine
 from .podman import COMPOSE, NETWORK, Machine, machines_of
 
-pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 RUNNERS = 1
 

@@ -1,4 +1,4 @@
-"""``compose-services.yaml`` on Docker's engine. Only with ``TESTS_FULL_SIZE=1``."""
+"""``compose-services.yaml`` on Docker's engine."""
 
 from __future__ import annotations
 
@@ -12,8 +12,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.sizes import IS_FULL
-
 from . import image
 from .agentless import check_agentless_application
 from .compose import addresses, agents, curl, with_image
@@ -22,7 +20,6 @@ from .docker import DockerMachine
 from .podman import COMPOSE, Machine, machines_of
 
 pytestmark = [
-    pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TESTS_FULL_SIZE=1"),
     pytest.mark.skipif(not shutil.which("nginx"), reason="needs tests/support/install-peers"),
     pytest.mark.timeout(900),
 ]

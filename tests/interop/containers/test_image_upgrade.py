@@ -1,4 +1,4 @@
-"""The last release's Compose files and volumes work with this version's image, on Podman. Only with ``TESTS_FULL_SIZE=1``."""
+"""The last release's Compose files and volumes work with this version's image, on Podman."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ import pytest
 from rostra.version import VERSION
 from tests.process.deploy.previous import LAST, NoHistory, commit_of
 from tests.support.proxies import with_proxies
-from tests.support.sizes import IS_FULL
 from tests.support.waiting import eventually
 
 from ..stack.isolation import ROOT, in_namespaces
@@ -21,7 +20,7 @@ from . import image
 from .compose import AGENTS, agents, curl, machine_with, up
 from .podman import ENCLOSE, LIMIT_S, require_podman
 
-pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds two images: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(1200)]
+pytestmark = pytest.mark.timeout(1200)
 
 
 def release():

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.sizes import IS_FULL
 from tests.support.waiting import eventually
 
 from ...process.harness.program import this_rostra
@@ -20,7 +19,7 @@ from ..stack.label_engine import Listeners, StandIn
 from ..stack.label_judge import Judge
 from .podman import LIMIT_S, Machine, machines, with_podman
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(900), pytest.mark.skipif(not IS_FULL, reason="runs with TESTS_FULL_SIZE=1")]
+pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
 
 CASES = (
     written((forms.plain,), (forms.with_password,)),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shlex
 import subprocess
 from typing import Any
@@ -80,7 +79,6 @@ def test_dns_follows_the_containers_with_access_control_and_through_restarts() -
         wait_for("killed, and out of the catalog", lambda: api.get("/catalog/service/web").json() == [])
 
 
-@pytest.mark.skipif(not os.environ.get("TESTS_FULL_SIZE"), reason="runs with TESTS_FULL_SIZE=1")
 @with_podman
 def test_one_traefik_routes_to_the_replicas_on_two_machines(require) -> None:
     require(str(BINARIES / "traefik"))

@@ -1,4 +1,4 @@
-"""rostra's own clients stay connected through proxies with a 60 s timeout. Only with ``TESTS_FULL_SIZE=1``."""
+"""rostra's own clients stay connected through proxies with a 60 s timeout."""
 
 import itertools
 import sys
@@ -6,7 +6,6 @@ import sys
 import httpx
 import pytest
 
-from tests.support.sizes import IS_FULL
 from tests.support.waiting import eventually
 
 from ...process.harness.http import PLAIN
@@ -15,7 +14,7 @@ from ...process.harness.running import Running
 from ..stack.isolation import own_folder
 from .balancers import PROXIES, URL, balancer, with_proxies
 
-pytestmark = [pytest.mark.skipif(not IS_FULL, reason="idles for over a minute: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 SERVER, REPLICA = "127.0.35.1", "127.0.35.2"
 PYTHON_CLIENT = """

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.support.sizes import IS_FULL, sized
+from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
 from ...process.deploy.previous import NoHistory, commit_of, program_of
@@ -105,7 +105,6 @@ def test_references_between_providers_work_as_with_the_released_version() -> Non
         wait_for("side/", "main0.example")
 
 
-@pytest.mark.skipif(not IS_FULL, reason="runs with TESTS_FULL_SIZE=1")
 @isolated
 def test_two_projects_on_two_machines_are_kept_apart_and_named() -> None:
     judge, case = Judge(), written((), (), replicas=1)
@@ -115,7 +114,6 @@ def test_two_projects_on_two_machines_are_kept_apart_and_named() -> None:
         eventually(lambda: "n0, n1: " in judge.status() and "blog and wiki" in judge.status(), LIMIT_S, "both nodes report it")
 
 
-@pytest.mark.skipif(not IS_FULL, reason="runs with TESTS_FULL_SIZE=1")
 @isolated
 def test_the_judge_finds_the_fault_of_the_released_version() -> None:
     judge = Judge()
