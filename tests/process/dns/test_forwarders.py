@@ -120,16 +120,19 @@ set -eu
 for folder in /run /etc/systemd; do mount -t tmpfs tmpfs $folder; done
 mkdir -p /etc/systemd/resolved.conf.d /run/systemd/resolve
 cp {folder}/consul.conf /etc/systemd/resolved.conf.d/
+printf '[Resolve]\\nDNS=127.0.0.2\\n' > /etc/systemd/resolved.conf
 (cat /etc/passwd; echo systemd-resolve:x:193:193::/:/bin/false) > /run/passwd && mount --bind /run/passwd /etc/passwd
 (cat /etc/group; echo systemd-resolve:x:193:) > /run/group && mount --bind /run/group /etc/group
 chown 193:193 /run/systemd/resolve
 ip link set lo up
 ip link add uplink type veth peer name far && ip addr add 10.9.9.9/24 dev uplink && ip link set uplink up && ip link set far up
-{rostra} agent -dev -node=solo > {folder}/agent.log 2>&1 &
+dnsmasq --conf-file=/dev/null --no-resolv --bind-interfaces --listen-address=127.0.0.2 --address=/example.com/192.0.2.1 --local=/consul/
+{rostra} agent -dev -node=solo -recursor=127.0.0.2 > {folder}/agent.log 2>&1 &
 {resolved} > {folder}/resolved.log 2>&1 &
 for attempt in $(seq {attempts}); do
   dig @127.0.0.53 solo.node.consul +short +time=2 +tries=1 | grep -qx 127.0.0.1 && break || sleep 0.5
 done
+dig @127.0.0.53 example.com +short
 dig @127.0.0.53 solo.node.consul +short
 dig @127.0.0.53 consul.service.consul SRV +short
 dig @127.0.0.53 nobody.service.consul | grep -o 'status: [A-Z]*'
@@ -138,13 +141,12 @@ dig @127.0.0.53 nobody.service.consul | grep -o 'status: [A-Z]*'
 
 @pytest.mark.skipif(RESOLVED is None or os.geteuid() != 0, reason="needs systemd-resolved, and root")
 def test_names_are_found_through_systemd_resolved(program: Program, tmp_path: Path, require: Callable[..., None]) -> None:
-    """On a machine of its own: it takes port 53 and the files of the system. Nothing installs it for the tests, as that would change the
-    resolver of the machine that they run on."""
-    require("dig", "ip", "unshare")
+    """On a machine of its own: it takes port 53 and the files of the system. That machine already has a global DNS server."""
+    require("dig", "dnsmasq", "ip", "unshare")
     (tmp_path / "consul.conf").write_text(told("systemd-resolved (246 or later)", 8600))
     script = RESOLVES.format(folder=tmp_path, rostra=" ".join(program.command), resolved=RESOLVED, attempts=120)
     environment = {**os.environ, **program.environment_in(tmp_path)}
     done = subprocess.run(
         [*OWN_MACHINE, "sh", "-c", script], env=environment, cwd=tmp_path, capture_output=True, text=True, timeout=280, check=False
     )
-    assert done.stdout.split("\n") == ["127.0.0.1", "1 1 8300 solo.node.dc1.consul.", "status: NXDOMAIN", ""], done.stderr
+    assert done.stdout.split("\n") == ["192.0.2.1", "127.0.0.1", "1 1 8300 solo.node.dc1.consul.", "status: NXDOMAIN", ""], done.stderr

@@ -76,6 +76,7 @@ def run(arguments: Sequence[str]) -> None:
         say("It is sealed")
     elif options.plain:
         say(f"It is not sealed, and {'has' if meta.heritage else 'does not have'} the authority's key and the gossip keys")
+        say("It contains every token's secret, and the private key of every outbound link")
 
 
 def _verified(parts: Iterator[bytes], reader: ArchiveReader) -> Meta:
