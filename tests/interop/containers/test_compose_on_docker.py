@@ -100,7 +100,10 @@ def test_replicas_are_scaled_up_and_down_and_return_after_a_restart_of_docker() 
 def test_the_agent_of_the_guide_registers_what_another_machine_reaches_and_returns_with_docker() -> None:
     once, on_each = (each.text for each in blocks(ROOT / "docs/guides/use/containers.md") if "machine.env" in each.text)
     with machines_of(DockerMachine, 2) as (one, two):
-        one.spawn(ROSTRA, "agent", "-server", "-init", "-data-dir=data", f"-bind={one.address}", f"-client=127.0.0.1 {one.address}")
+        patient = "-hcl=gossip_lan { suspicion_mult = 30 }"  # on a busy machine, the restart below takes longer than the default of 5 s
+        one.spawn(
+            ROSTRA, "agent", "-server", "-init", "-data-dir=data", f"-bind={one.address}", f"-client=127.0.0.1 {one.address}", patient
+        )
         two.engine("load", "--input", image.archive())
         wait_for("the server answers", lambda: in_dns(one, "consul") == [8300])
         one.run("sh", "-ec", f"PATH={ROSTRA.parent}:$PATH; . data/admin.env\n{once}")

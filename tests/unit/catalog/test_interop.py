@@ -103,7 +103,8 @@ class Consul:
             with urllib.request.urlopen(request, timeout=10) as answer:
                 return answer.status, answer.read().decode()
         except urllib.error.HTTPError as error:
-            return error.code, error.read().decode()
+            with error:
+                return error.code, error.read().decode()
 
     def get(self, path: str) -> Any:
         return json.loads(self.request("GET", path)[1])

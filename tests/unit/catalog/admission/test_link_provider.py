@@ -117,7 +117,9 @@ async def test_the_port_returns_a_client_certificate_and_no_secret(world):
     renewed = await office.answer(signed(renewal, key, ssl.PEM_cert_to_DER_cert(SECRETS.authority)), HOST)
 
     for answer in (admitted, renewed):
-        assert replace(answer, certificate="", issuers=(), server_ports=()) == Answer(authority=SECRETS.authority, member="link-east")
+        assert replace(answer, certificate="", issuers=(), server_ports=(), cluster="") == Answer(
+            authority=SECRETS.authority, member="link-east"
+        )
         assert [address.rpartition(":")[2] for address in (*answer.issuers, *answer.server_ports)] == ["8303", "8300"]
         extension = x509.load_pem_x509_certificate(answer.certificate.encode()).extensions.get_extension_for_class
         assert [each.value for each in extension(x509.SubjectAlternativeName).value] == ["link.invalid", "rostra:node:link-east"]

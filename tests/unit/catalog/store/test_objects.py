@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 import uuid
 
 import pytest
@@ -73,7 +74,13 @@ def token(number):
     yield SetAccess(Token(identifier(number), identifier(number + RECORDS), policies=(Link(ID_1),), node_identities=identities), True)
 
 
-@pytest.mark.parametrize("commands", [node, instance, failed_instance, key_with_history, session_with_lock, token])
+HAS_DICT = pytest.mark.xfail(sys.version_info >= (3, 14), reason="since Python 3.14, the collector tracks every dict", strict=True)
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [node, instance, key_with_history, token, *(pytest.param(each, marks=HAS_DICT) for each in (failed_instance, session_with_lock))],
+)
 def test_a_record_adds_no_object_for_the_collector(book, commands):
     empty = tracked_objects(book.state)
     for number in range(RECORDS):
