@@ -1,9 +1,10 @@
 """Shows that memory levels off: an hour of ever new names against three durable servers and a client agent, with access control.
 
 Each name is a policy, a role, a token, a service with a check, a session and a key. It is read by HTTP and DNS, watched by a caller that
-goes away, and deleted. Half of the names use the client agent, and half a server. Every two minutes a new member joins and leaves. So the
-catalog stays small, and whatever grows is a cache or a leak. In the first third of the run, further keys, services and reads fill the
-tables that have a fixed size, such as the remembered outcomes, deletions and changes.
+goes away, and deleted. Half of the names use the client agent, and half a server. Every two minutes a new member joins and leaves. Virtual
+nodes come and go through a gateway replica, and the first server is their check runner. So the catalog stays small, and whatever grows is a
+cache or a leak. In the first third of the run, further keys, services and reads fill the tables that have a fixed size, such as the
+remembered outcomes, deletions and changes.
 
 The rule: a process is flat if its median in the last quarter of the run exceeds that in the third quarter by at most 3 MB of anonymous
 resident memory, 3 descriptors and 3 threads. The exit code is 0 only if all processes are flat. Some caches forget after 20 minutes, so a
@@ -21,6 +22,7 @@ import signal
 import socket
 import statistics
 import struct
+import subprocess
 import sys
 import tempfile
 import time
@@ -29,6 +31,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -47,6 +50,9 @@ AT_ONCE: Final = 20
 """Names in one round. They share messages and fsyncs, which keeps the load on the machine low."""
 FILLS: Final = 20
 """Calls of ``fill``. Together they make 38,000 writes, 18,000 keys, 18,000 services, and 4,200 different reads at each of two agents."""
+VIRTUAL_NODES: Final = 40
+"""For each name."""
+ADDRESSES: Final = map(str, IPv4Network("127.64.0.0/10").hosts())
 MEMBER_S: Final = 120.0
 ANSWER_S: Final = 30.0
 GIVE_UP_S: Final = 300.0
@@ -105,6 +111,7 @@ class Caller:
 
     def __init__(self, agent: Agent, failures: Counter[str]) -> None:
         self.agent = agent
+        self.headers = ""
         self._failures = failures
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
@@ -134,7 +141,7 @@ class Caller:
     async def send(self, request: str, body: object, token: str) -> asyncio.StreamReader:
         self._streams = self._streams or await asyncio.open_connection(self.agent.host, self.agent.ports.http)
         data = "" if body is None else json.dumps(body)
-        head = f"{request} HTTP/1.1\r\nHost: soak\r\nX-Consul-Token: {token}\r\nContent-Length: {len(data)}\r\n\r\n"
+        head = f"{request} HTTP/1.1\r\nHost: soak\r\n{self.headers}X-Consul-Token: {token}\r\nContent-Length: {len(data)}\r\n\r\n"
         self._streams[1].write((head + data).encode())
         return self._streams[0]
 
@@ -202,6 +209,18 @@ async def life_of_a_name(agent: Agent, failures: Counter[str]) -> None:
     caller.close()
 
 
+async def lives_of_virtual_nodes(replica: Agent, failures: Counter[str]) -> None:
+    """Registers and deregisters instances, each from a new address. The runner refuses their checks, so nothing is called."""
+    caller = Caller(replica, failures)
+    addresses = [next(ADDRESSES) for _ in range(VIRTUAL_NODES)]
+    service = {"Name": "app", "Checks": [{"TTL": "1h"}, {"TCP": "127.0.0.2:9", "Interval": "1h"}]}
+    for request, body in (("register", service), ("deregister/app", None)):
+        for address in addresses:
+            caller.headers = f"X-Forwarded-For: {address}\r\n"
+            await caller.ask(f"PUT /v1/agent/service/{request}", body)
+    caller.close()
+
+
 async def fill(doors: Sequence[Agent], failures: Counter[str]) -> None:
     """Creates and deletes many keys and services. Many connections at once make each write cheap."""
 
@@ -235,6 +254,8 @@ def start(folder: Path, node: str, join: Ports, *flags: str, ports: Ports | None
         "retry_interval": "1s",
         "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
     }
+    if node == "server1":
+        settings["external_checks"] = {"enabled": True, "allow": ["127.64.0.0/10"], "token": MANAGEMENT}
     file = folder / f"{node}.json"
     file.write_text(json.dumps(settings))
     program = [sys.executable, "-m", "rostra"]
@@ -242,14 +263,28 @@ def start(folder: Path, node: str, join: Ports, *flags: str, ports: Ports | None
 
 
 @contextmanager
+def gateway_replica(server: Ports) -> Iterator[Agent]:
+    ports = Ports.free()
+    settings = f'agentless {{ client_address = "X-Forwarded-For" }} acl {{ enabled = true tokens {{ agent = "{MANAGEMENT}" }} }}'
+    flags = [f"-servers=127.0.0.1:{server.server}", f"-http-port={ports.http}", "-grpc-port=-1", "-log-level=warn", f"-hcl={settings}"]
+    with subprocess.Popen([sys.executable, "-m", "rostra", "gateway", *flags], stdout=subprocess.DEVNULL) as process:
+        try:
+            replica = Agent("replica", "127.0.0.1", ports, process, MANAGEMENT)
+            eventually(lambda: replica.get("/v1/status/leader"), GIVE_UP_S, "the replica serves")
+            yield replica
+        finally:
+            process.kill()
+
+
+@contextmanager
 def cluster(folder: Path) -> Iterator[list[Agent]]:
-    """The servers, and last the client."""
+    """The servers, the replica, and last the client."""
     ports = [Ports.free() for _ in range(3)]
     with ExitStack() as stack:
         starts = [start(folder, f"server{at}", ports[0], "-server", "-bootstrap-expect=3", ports=own) for at, own in enumerate(ports, 1)]
         agents = [stack.enter_context(each) for each in (*starts, start(folder, "client", ports[0]))]
         eventually(lambda: all(map(is_registered, agents)), GIVE_UP_S, "all agents are registered")
-        yield agents
+        yield [*agents[:-1], stack.enter_context(gateway_replica(ports[0])), agents[-1]]
 
 
 async def members(folder: Path, join: Ports, failures: Counter[str]) -> None:
@@ -278,6 +313,7 @@ async def soak(folder: Path, agents: Sequence[Agent], rounds: int, round_s: floa
         visits = tasks.create_task(members(folder, agents[0].ports, failures))
         for done in range(1, rounds + 1):
             await asyncio.gather(*(life_of_a_name(agent, failures) for agent in doors))
+            await asyncio.gather(*(lives_of_virtual_nodes(agents[-2], failures) for _ in doors))
             while fills < FILLS * min(1, 3 * done / rounds):
                 await fill(doors, failures)
                 fills += 1

@@ -296,6 +296,9 @@ class Callers:
                         result = await work(rights)
                     finally:
                         forget()
+                        # A cancelled task keeps this frame, and both names lead back to the task. After a long wait, the garbage collector
+                        # would find that cycle only hours later (``rostra.common.telemetry.garbage``).
+                        del limit, forget
             except Exception:
                 if rights.is_current:
                     raise

@@ -50,6 +50,7 @@ class Connection:
             raise Unavailable(WHY[Reason.SILENT if self._reason is None else self._reason]) from None
         finally:
             self._calls.pop(timeout, None)
+            del timeout  # it would form a cycle with a cancelled task, which keeps this frame
 
     def end(self, reason: Reason) -> None:
         self._reason, now = reason, asyncio.get_running_loop().time()
