@@ -76,6 +76,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ ($own.service).type | default "ClusterIP" }}
+  {{- if and (eq (lower (default "" $own.clientAddress)) "peer") (has ($own.service).type (list "LoadBalancer" "NodePort")) }}
+  externalTrafficPolicy: Local  # the default replaces the client's address with that of a node
+  {{- end }}
   {{- with ($own.service).clusterIP }}
   clusterIP: {{ quote . }}
   {{- end }}

@@ -90,3 +90,12 @@ def test_the_runners_token_has_the_rules_of_rostra_grant():
     script = runpy.run_path(str(Path(__file__).parents[3] / "deploy/helm/files/pods_token.py"))
     recipe = recipe_of("external-checks", {"for": "agentless"}, Agent(LOCAL_AGENT, is_tls_asked_for=False))
     assert script["RULES"]["runners"].split() == recipe.rules.split()
+
+
+@pytest.mark.parametrize(
+    ("source", "kind", "policy"),
+    [("peer", "LoadBalancer", "Local"), ("peer", "ClusterIP", None), ("X-Forwarded-For", "LoadBalancer", None)],
+)
+def test_an_external_service_keeps_the_addresses_that_select_virtual_nodes(source, kind, policy):
+    objects = rendered(REPLICAS, f"--set=gatewayReplicas.clientAddress={source},gatewayReplicas.service.type={kind}")
+    assert objects["Service/rostra-gateway-replica"]["spec"].get("externalTrafficPolicy") == policy

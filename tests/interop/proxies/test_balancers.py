@@ -1,6 +1,8 @@
 """The guide's load balancer files, in front of mock replicas whose probes the test controls."""
 
 import json
+import select
+import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -8,6 +10,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import httpx
 import pytest
 
+from rostra.client import NotReachable, OutcomeUnknown
+from rostra.client.sync import Client
 from tests.support.waiting import eventually
 
 from ...process.harness.http import PLAIN
@@ -22,7 +26,11 @@ class Handler(BaseHTTPRequestHandler):
         replica.running.wait()
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         replica.paths.append(self.path)
-        if self.path == "/crash":
+        if "/crash" in self.path:
+            return
+        if self.path == "/abandoned":
+            select.select([self.connection], [], [])
+            replica.paths.append("closed")
             return
         if self.path == "/block":
             replica.changed.wait()
@@ -84,7 +92,7 @@ def test_the_load_balancer_follows_dns_and_health(proxy):
         eventually(lambda: "/block" in one.paths, LIMIT_S)
         names.publish(one.address, two.address)
         wait_until_used(one, two)
-        assert httpx.put(f"{URL}/crash", timeout=60, **PLAIN).status_code == 502
+        assert httpx.put(f"{URL}/crash", timeout=60, **PLAIN).status_code == 500
         assert [*one.paths, *two.paths].count("/crash") == 1, "a write with an unknown outcome is not repeated"
 
         one.failing.add("/health/connected")  # partitioned
@@ -102,3 +110,26 @@ def test_the_load_balancer_follows_dns_and_health(proxy):
         wait_until_used(moved, two)
         two.running.clear()  # frozen
         wait_until_used(moved)
+
+
+@pytest.mark.parametrize("proxy", PROXIES)
+@with_proxies
+def test_errors_look_like_those_of_consul_and_abandoned_queries_end(proxy):
+    with balancer(proxy) as names, Client(URL, timeout=3) as client:
+        assert eventually(lambda: httpx.get(URL, timeout=60, **PLAIN), LIMIT_S).status_code == 500
+        with pytest.raises(NotReachable, match="no replica is available"):
+            client.keys.put("crash", "", expected=None)
+        replica = Replica(1)
+        names.publish(replica.address)
+        wait_until_used(replica)
+        with pytest.raises(OutcomeUnknown):
+            client.keys.put("crash", "", expected=None)
+        assert sum("/crash" in path for path in replica.paths) == 1
+
+        replica.failing.add("/v1/agent/health/service/name/web")
+        assert httpx.get(f"{URL}/v1/agent/health/service/name/web", timeout=60, **PLAIN).status_code == 503
+
+        with socket.create_connection(("127.0.0.1", 8500)) as connection:
+            connection.sendall(b"GET /abandoned HTTP/1.1\r\nHost: rostra\r\n\r\n")
+            eventually(lambda: "/abandoned" in replica.paths, LIMIT_S)
+        eventually(lambda: "closed" in replica.paths, LIMIT_S, "the load balancer closes its connection too")

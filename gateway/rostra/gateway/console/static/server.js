@@ -3,7 +3,7 @@
 const settings = JSON.parse(document.getElementById("settings")?.textContent ?? "{}");
 const TOKEN = "rostra.token";
 const MOST_TRIES = 3;
-/** A load balancer sends these, with a page of its own, if the agent behind it did not answer. */
+/** A load balancer sends these, with a page of its own, if the agent behind it did not answer. The manual's send a 500 with a header. */
 const UNANSWERED = [502, 504];
 
 /** What the server says of itself: base, datacenter, node, version, read_only, acl, secure_cluster, replica, domain, dashboards. @type {Record<string, any>} */
@@ -50,7 +50,8 @@ async function answerOf(address, options, most) {
   for (let tries = 1;; tries++) {
     try {
       const response = await fetch(address, options);
-      if (UNANSWERED.includes(response.status)) throw new Error(`status ${response.status}`);
+      const status = Number(response.headers.get("X-Balancer") ?? response.status);
+      if (UNANSWERED.includes(status)) throw new Error(`status ${status}`);
       return response;
     } catch (error) {
       if (options.signal?.aborted) throw error;
