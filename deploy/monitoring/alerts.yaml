@@ -126,6 +126,22 @@ groups:
           summary: "No agent runs {{ $value }} checks of {{ $labels.job }}. Run rostra status."
           runbook: docs/guides/operate/monitoring.md#rostrachecksnotrun
 
+      - alert: RostraNoGatewayReplica
+        expr: max by (job) (rostra_catalog_agentless_gateway_connected{job=~"rostra.*"} == 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has agentless instances, but no gateway replica is connected."
+          runbook: docs/guides/operate/monitoring.md#rostranogatewayreplica
+
+      - alert: RostraAgentlessLimitReached
+        expr: max by (job) (rostra_catalog_agentless_limit_reached{job=~"rostra.*"} > 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} refuses new agentless instances. Run rostra status."
+          runbook: docs/guides/operate/monitoring.md#rostraagentlesslimitreached
+
       - alert: RostraRegistrationsRefused
         expr: rostra_local_refused_entries{job=~"rostra.*"} > 0
         for: 10m

@@ -20,6 +20,53 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class ReportReplicaRequest(_message.Message):
+    """ReportReplicaRequest describes the caller."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    REPLICA_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Deadline, trace."""
+
+    @_builtins.property
+    def replica(self) -> _common_pb2.ConnectedReplica:
+        """The name, version and role of the replica."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        replica: _common_pb2.ConnectedReplica | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "replica", b"replica"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "replica", b"replica"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportReplicaRequest: _TypeAlias = ReportReplicaRequest  # noqa: Y015
+
+@_typing.final
+class ReportReplicaResponse(_message.Message):
+    """ReportReplicaResponse confirms that the leader has the report."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportReplicaResponse: _TypeAlias = ReportReplicaResponse  # noqa: Y015
+
+@_typing.final
 class ChangeVirtualNodeRequest(_message.Message):
     """ChangeVirtualNodeRequest is one change."""
 
@@ -154,8 +201,11 @@ class SendHeartbeatRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     CLIENT_ADDRESS_FIELD_NUMBER: _builtins.int
     UPDATE_TTL_FIELD_NUMBER: _builtins.int
+    SENDER_ADDRESS_FIELD_NUMBER: _builtins.int
     client_address: _builtins.str
     """IP address of the application, which selects the virtual node; empty: the shared node."""
+    sender_address: _builtins.str
+    """For the shared node: the apparent IP address of the application, if known."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, request ID, deadline, trace."""
@@ -170,10 +220,11 @@ class SendHeartbeatRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         client_address: _builtins.str = ...,
         update_ttl: _agent_pb2.UpdateTtlRequest | None = ...,
+        sender_address: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "update_ttl", b"update_ttl"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "header", b"header", "update_ttl", b"update_ttl"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "header", b"header", "sender_address", b"sender_address", "update_ttl", b"update_ttl"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -56,6 +56,11 @@ class AgentlessServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_agentless__pb2.GetVirtualNodeRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_agentless__pb2.GetVirtualNodeResponse.FromString,
                 _registered_method=True)
+        self.ReportReplica = channel.unary_unary(
+                '/rostra.v1.AgentlessService/ReportReplica',
+                request_serializer=rostra_dot_v1_dot_agentless__pb2.ReportReplicaRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_agentless__pb2.ReportReplicaResponse.FromString,
+                _registered_method=True)
 
 
 class AgentlessServiceServicer(object):
@@ -84,6 +89,13 @@ class AgentlessServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReportReplica(self, request, context):
+        """ReportReplica tells the leader that a replica is connected. Each replica calls it every 5 s, with its own certificate or token.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_AgentlessServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -101,6 +113,11 @@ def add_AgentlessServiceServicer_to_server(servicer, server):
                     servicer.GetVirtualNode,
                     request_deserializer=rostra_dot_v1_dot_agentless__pb2.GetVirtualNodeRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_agentless__pb2.GetVirtualNodeResponse.SerializeToString,
+            ),
+            'ReportReplica': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportReplica,
+                    request_deserializer=rostra_dot_v1_dot_agentless__pb2.ReportReplicaRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_agentless__pb2.ReportReplicaResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -186,6 +203,33 @@ class AgentlessService(object):
             '/rostra.v1.AgentlessService/GetVirtualNode',
             rostra_dot_v1_dot_agentless__pb2.GetVirtualNodeRequest.SerializeToString,
             rostra_dot_v1_dot_agentless__pb2.GetVirtualNodeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportReplica(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AgentlessService/ReportReplica',
+            rostra_dot_v1_dot_agentless__pb2.ReportReplicaRequest.SerializeToString,
+            rostra_dot_v1_dot_agentless__pb2.ReportReplicaResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -41,6 +41,8 @@ class AgentlessServiceStub:
     """SendHeartbeat updates a TTL check. It overtakes other calls, and no rate limit or write queue applies to it."""
     GetVirtualNode: _grpc.UnaryUnaryMultiCallable[_agentless_pb2.GetVirtualNodeRequest, _agentless_pb2.GetVirtualNodeResponse]
     """GetVirtualNode reads the node's services or checks."""
+    ReportReplica: _grpc.UnaryUnaryMultiCallable[_agentless_pb2.ReportReplicaRequest, _agentless_pb2.ReportReplicaResponse]
+    """ReportReplica tells the leader that a replica is connected. Each replica calls it every 5 s, with its own certificate or token."""
 
 @_typing.type_check_only
 class AgentlessServiceAsyncStub(AgentlessServiceStub):
@@ -55,6 +57,8 @@ class AgentlessServiceAsyncStub(AgentlessServiceStub):
     """SendHeartbeat updates a TTL check. It overtakes other calls, and no rate limit or write queue applies to it."""
     GetVirtualNode: _aio.UnaryUnaryMultiCallable[_agentless_pb2.GetVirtualNodeRequest, _agentless_pb2.GetVirtualNodeResponse]  # type: ignore[assignment]
     """GetVirtualNode reads the node's services or checks."""
+    ReportReplica: _aio.UnaryUnaryMultiCallable[_agentless_pb2.ReportReplicaRequest, _agentless_pb2.ReportReplicaResponse]  # type: ignore[assignment]
+    """ReportReplica tells the leader that a replica is connected. Each replica calls it every 5 s, with its own certificate or token."""
 
 class AgentlessServiceServicer(metaclass=_abc_1.ABCMeta):
     """AgentlessService applies requests to a virtual node. Gateway replicas call it on the server port (8300), with the application's token.
@@ -84,5 +88,13 @@ class AgentlessServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_agentless_pb2.GetVirtualNodeResponse, _abc.Awaitable[_agentless_pb2.GetVirtualNodeResponse]]:
         """GetVirtualNode reads the node's services or checks."""
+
+    @_abc_1.abstractmethod
+    def ReportReplica(
+        self,
+        request: _agentless_pb2.ReportReplicaRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_agentless_pb2.ReportReplicaResponse, _abc.Awaitable[_agentless_pb2.ReportReplicaResponse]]:
+        """ReportReplica tells the leader that a replica is connected. Each replica calls it every 5 s, with its own certificate or token."""
 
 def add_AgentlessServiceServicer_to_server(servicer: AgentlessServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -1793,19 +1793,25 @@ class TrackReplicasRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     IS_DISCONNECTED_FIELD_NUMBER: _builtins.int
+    REPORT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the replica, in lower case."""
     is_disconnected: _builtins.bool
     """The replica reaches an admission port, but no server port."""
+    @_builtins.property
+    def report(self) -> _common_pb2.ConnectedReplica:
+        """Instead of a name: a report that has arrived at a server port."""
+
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         is_disconnected: _builtins.bool = ...,
+        report: _common_pb2.ConnectedReplica | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_disconnected", b"is_disconnected", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_disconnected", b"is_disconnected", "name", b"name", "report", b"report"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1819,6 +1825,10 @@ class TrackReplicasResponse(_message.Message):
 
     OVERDUE_FIELD_NUMBER: _builtins.int
     DISCONNECTED_FIELD_NUMBER: _builtins.int
+    CONNECTED_FIELD_NUMBER: _builtins.int
+    GATEWAYS_FIELD_NUMBER: _builtins.int
+    gateways: _common_pb2.GatewayPresence.ValueType
+    """Whether a gateway replica is connected."""
     @_builtins.property
     def overdue(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The replicas whose heartbeats have stopped."""
@@ -1827,15 +1837,21 @@ class TrackReplicasResponse(_message.Message):
     def disconnected(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The replicas whose last heartbeat had is_disconnected."""
 
+    @_builtins.property
+    def connected(self) -> _containers.RepeatedCompositeFieldContainer[_common_pb2.ConnectedReplica]:
+        """The replicas that have recently reported at a server port."""
+
     def __init__(
         self,
         *,
         overdue: _abc.Iterable[_builtins.str] | None = ...,
         disconnected: _abc.Iterable[_builtins.str] | None = ...,
+        connected: _abc.Iterable[_common_pb2.ConnectedReplica] | None = ...,
+        gateways: _common_pb2.GatewayPresence.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["disconnected", b"disconnected", "overdue", b"overdue"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["connected", b"connected", "disconnected", b"disconnected", "gateways", b"gateways", "overdue", b"overdue"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

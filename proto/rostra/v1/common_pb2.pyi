@@ -115,6 +115,34 @@ AUTHOR_KIND_EXPIRY: AuthorKind.ValueType  # 6
 """A session's TTL expired."""
 Global___AuthorKind: _TypeAlias = AuthorKind  # noqa: Y015
 
+class _GatewayPresence:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _GatewayPresenceEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_GatewayPresence.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    GATEWAY_PRESENCE_UNSPECIFIED: _GatewayPresence.ValueType  # 0
+    """The server or the leader runs a version before 0.8, or the response does not concern virtual nodes."""
+    GATEWAY_PRESENCE_UNKNOWN: _GatewayPresence.ValueType  # 1
+    """The leader is new, or did not respond."""
+    GATEWAY_PRESENCE_CONNECTED: _GatewayPresence.ValueType  # 2
+    """A gateway replica is connected."""
+    GATEWAY_PRESENCE_MISSING: _GatewayPresence.ValueType  # 3
+    """No gateway replica is connected."""
+
+class GatewayPresence(_GatewayPresence, metaclass=_GatewayPresenceEnumTypeWrapper):
+    """GatewayPresence tells whether applications without an agent can reach the leader."""
+
+GATEWAY_PRESENCE_UNSPECIFIED: GatewayPresence.ValueType  # 0
+"""The server or the leader runs a version before 0.8, or the response does not concern virtual nodes."""
+GATEWAY_PRESENCE_UNKNOWN: GatewayPresence.ValueType  # 1
+"""The leader is new, or did not respond."""
+GATEWAY_PRESENCE_CONNECTED: GatewayPresence.ValueType  # 2
+"""A gateway replica is connected."""
+GATEWAY_PRESENCE_MISSING: GatewayPresence.ValueType  # 3
+"""No gateway replica is connected."""
+Global___GatewayPresence: _TypeAlias = GatewayPresence  # noqa: Y015
+
 @_typing.final
 class NodeIdentity(_message.Message):
     """NodeIdentity identifies the node that a process belongs to. The gossip role assigns and stores it, and the node's other roles request it
@@ -370,3 +398,41 @@ class ErrorDetail(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__request_field) -> _WhichOneofReturnType__request_field | None: ...
 
 Global___ErrorDetail: _TypeAlias = ErrorDetail  # noqa: Y015
+
+@_typing.final
+class ConnectedReplica(_message.Message):
+    """ConnectedReplica is a DNS or gateway replica that reports to the leader. Replicas before version 0.8 do not."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    IS_GATEWAY_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    AGE_MS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The replica's name."""
+    version: _builtins.str
+    """The replica's rostra version."""
+    is_gateway: _builtins.bool
+    """Whether it runs the gateway role."""
+    address: _builtins.str
+    """The address that its last report came from. Set by the server."""
+    age_ms: _builtins.int
+    """Milliseconds since that report. Set by the leader."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        version: _builtins.str = ...,
+        is_gateway: _builtins.bool = ...,
+        address: _builtins.str = ...,
+        age_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "age_ms", b"age_ms", "is_gateway", b"is_gateway", "name", b"name", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ConnectedReplica: _TypeAlias = ConnectedReplica  # noqa: Y015

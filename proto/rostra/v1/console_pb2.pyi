@@ -1023,8 +1023,11 @@ class ListInstancesResponse(_message.Message):
     TAGS_FIELD_NUMBER: _builtins.int
     NODE_CHECKS_FIELD_NUMBER: _builtins.int
     OF_PROGRAM_FIELD_NUMBER: _builtins.int
+    GATEWAYS_FIELD_NUMBER: _builtins.int
     of_program: _builtins.bool
     """If the request specifies a node: whether an application's session owns it."""
+    gateways: _common_pb2.GatewayPresence.ValueType
+    """If the request specifies one instance of a virtual node: whether its application could register again."""
     @_builtins.property
     def summary(self) -> Global___ListSummary:
         """The list as a whole."""
@@ -1049,10 +1052,11 @@ class ListInstancesResponse(_message.Message):
         tags: _abc.Iterable[Global___TagCount] | None = ...,
         node_checks: _abc.Iterable[Global___CheckHealth] | None = ...,
         of_program: _builtins.bool = ...,
+        gateways: _common_pb2.GatewayPresence.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["summary", b"summary"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_checks", b"node_checks", "of_program", b"of_program", "rows", b"rows", "summary", b"summary", "tags", b"tags"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gateways", b"gateways", "node_checks", b"node_checks", "of_program", b"of_program", "rows", b"rows", "summary", b"summary", "tags", b"tags"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1698,6 +1702,7 @@ class CountUnrunChecksResponse(_message.Message):
     CHECK_ID_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     AGENTLESS_FIELD_NUMBER: _builtins.int
+    REPLICAS_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of such checks that the token may read. If the server has seen no runner since its start, only virtual nodes count."""
     node: _builtins.str
@@ -1714,6 +1719,10 @@ class CountUnrunChecksResponse(_message.Message):
     def agentless(self) -> Global___AgentlessCounts:
         """What is registered through gateway replicas; absent if there is nothing to count."""
 
+    @_builtins.property
+    def replicas(self) -> _containers.RepeatedCompositeFieldContainer[_common_pb2.ConnectedReplica]:
+        """The replicas that report to the leader. Requires operator:read."""
+
     def __init__(
         self,
         *,
@@ -1723,10 +1732,11 @@ class CountUnrunChecksResponse(_message.Message):
         check_id: _builtins.str = ...,
         reason: _builtins.str = ...,
         agentless: Global___AgentlessCounts | None = ...,
+        replicas: _abc.Iterable[_common_pb2.ConnectedReplica] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["agentless", b"agentless", "meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agentless", b"agentless", "check_id", b"check_id", "count", b"count", "meta", b"meta", "node", b"node", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agentless", b"agentless", "check_id", b"check_id", "count", b"count", "meta", b"meta", "node", b"node", "reason", b"reason", "replicas", b"replicas"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1741,22 +1751,38 @@ class AgentlessCounts(_message.Message):
     INSTANCES_FIELD_NUMBER: _builtins.int
     UNCHECKED_INSTANCES_FIELD_NUMBER: _builtins.int
     ENDLESS_SESSIONS_FIELD_NUMBER: _builtins.int
+    UNCONFIRMED_INSTANCES_FIELD_NUMBER: _builtins.int
+    REFUSED_CHECKS_FIELD_NUMBER: _builtins.int
+    REACHED_LIMIT_FIELD_NUMBER: _builtins.int
+    GATEWAYS_FIELD_NUMBER: _builtins.int
     instances: _builtins.int
     """Service instances."""
     unchecked_instances: _builtins.int
     """Instances without a health check, which outlive their application."""
     endless_sessions: _builtins.int
     """Sessions with neither a TTL nor a check, which last until they are destroyed."""
+    unconfirmed_instances: _builtins.int
+    """Instances that a restore has brought back, and that nobody has confirmed."""
+    refused_checks: _builtins.int
+    """Checks that are not run because of their target. They are not part of CountUnrunChecksResponse.count."""
+    reached_limit: _builtins.str
+    """The limit that refuses new registrations; empty if none is reached."""
+    gateways: _common_pb2.GatewayPresence.ValueType
+    """Whether a gateway replica is connected. Set only if there are instances."""
     def __init__(
         self,
         *,
         instances: _builtins.int = ...,
         unchecked_instances: _builtins.int = ...,
         endless_sessions: _builtins.int = ...,
+        unconfirmed_instances: _builtins.int = ...,
+        refused_checks: _builtins.int = ...,
+        reached_limit: _builtins.str = ...,
+        gateways: _common_pb2.GatewayPresence.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["endless_sessions", b"endless_sessions", "instances", b"instances", "unchecked_instances", b"unchecked_instances"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["endless_sessions", b"endless_sessions", "gateways", b"gateways", "instances", b"instances", "reached_limit", b"reached_limit", "refused_checks", b"refused_checks", "unchecked_instances", b"unchecked_instances", "unconfirmed_instances", b"unconfirmed_instances"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

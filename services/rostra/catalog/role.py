@@ -293,11 +293,13 @@ class CatalogRole:
         self.small_reads = SmallReads(parts)
         self.stream_servicer = CatalogStreamServicer(parts, self._links.hindrance)
         self.near_lists = self.stream_servicer.lists.large_reads
-        self.console_servicer = ConsoleServicer(parts, lambda: self.members.members)
-        agentless = self._settings.agentless
-        timers = VirtualTimers(agentless.check_update_interval_s, self._rng)
+        agentless, heartbeats = self._settings.agentless, self.stream_servicer.heartbeats
+        self.console_servicer = ConsoleServicer(parts, lambda: self.members.members, heartbeats, agentless)
+        timers = VirtualTimers(agentless.check_update_interval_s, self._rng, time.time_ns)
         writes = OrderedWrites(self.writes, agentless)
-        self.session_expiry = SessionExpiry(parts, VirtualExpiry(timers, writes), self._settings.session_ttl_multiplier)
+        self.session_expiry = SessionExpiry(
+            parts, VirtualExpiry(timers, writes, heartbeats.presence), self._settings.session_ttl_multiplier
+        )
         self.sessions_servicer = SessionServicer(parts, self.session_expiry, self.members, min_ttl_s=self._settings.session_ttl_min_s)
         self.agentless = Registry(
             parts, agentless, expiry=self.session_expiry, timers=timers, writes=writes, new_session=self.sessions_servicer.new_session
@@ -346,7 +348,7 @@ class CatalogRole:
         handlers.add(add_CatalogStreamServiceServicer_to_server, self.stream_servicer)
         handlers.add(add_KeyValueServiceServicer_to_server, KeyValueServicer(parts))
         handlers.add(add_SessionServiceServicer_to_server, self.sessions_servicer)
-        handlers.add(add_AgentlessServiceServicer_to_server, AgentlessServicer(parts, self.agentless))
+        handlers.add(add_AgentlessServiceServicer_to_server, AgentlessServicer(parts, self.agentless, self.stream_servicer.heartbeats))
         handlers.add(add_RegistrationServiceServicer_to_server, RegistrationServicer(parts, self.session_renewals.renew))
         handlers.add(add_MaintenanceServiceServicer_to_server, MaintenanceServicer(parts, self.members, self._gossip))
         handlers.add(

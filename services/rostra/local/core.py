@@ -251,6 +251,9 @@ class LocalState:
                 if check_id not in kept:
                     self._drop_check(check_id)
         self._hold_service(service, token)
+        for check_id in self._of_service.get(service.id, ()):  # also restarts the removal timers of separately registered checks
+            if self._checks[check_id].critical_since is not None:
+                self._checks[check_id] = replace(self._checks[check_id], critical_since=now)
         for check in named:
             self._hold(check, now, token)
         self._follow_aliases(now)
@@ -563,7 +566,7 @@ class LocalState:
 
     def _hold(self, check: Check, now: float, token: str = "") -> None:
         """Adds or replaces a check. An existing check keeps its status and its counters, so that a repeated registration does not make it
-        flap."""
+        flap. Its removal timer starts again."""
         before = self._checks.get(check.check_id)
         if before is not None:
             self._drop_check(check.check_id)
@@ -577,7 +580,7 @@ class LocalState:
         if before is None:
             self._checks[check.check_id] = CheckState(placed, check)
         else:
-            self._checks[check.check_id] = replace(before, check=placed, registered=check, ttl_deadline=None)
+            self._checks[check.check_id] = replace(before, check=placed, registered=check, ttl_deadline=None, critical_since=None)
         if ttl_s:
             self._timed[check.check_id] = None
             self._live_until(check.check_id, now + ttl_s)

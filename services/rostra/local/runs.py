@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 from prometheus_client import Counter, Gauge
 
 from rostra.common.model.catalog import Check, CheckDefinition
@@ -83,7 +84,9 @@ class CheckRuns:
         """Number of checks that are running now."""
         return sum(1 for each in self._checks.values() if each.task is not None)
 
-    def follow(self, check_id: str, check: Check | None, output_max_size: int, *, is_of_source: bool = False) -> None:
+    def follow(
+        self, check_id: str, check: Check | None, output_max_size: int, *, is_of_source: bool = False, is_for_other_host: bool = False
+    ) -> None:
         """Starts, replaces or (``check`` is None) stops a check. If its definition is unchanged, a current run continues."""
         entry = self._checks.get(check_id)
         if entry is not None:
@@ -99,7 +102,8 @@ class CheckRuns:
         if is_of_source and check.definition.http:
             runner = HttpCheck(check.definition, self._dialer, output_max_size, follows_own=True)
         else:
-            runner = kinds.runner_for(check.definition, self._dialer, output_max_size)
+            dialer = replace(self._dialer, is_for_other_host=True) if is_for_other_host else self._dialer
+            runner = kinds.runner_for(check.definition, dialer, output_max_size)
         followed = _ActiveCheck(check.definition, check.type, runner)
         if runner is not None:
             self._checks[check_id] = followed
@@ -139,12 +143,12 @@ class CheckRuns:
 
     async def _run_one(self, check_id: str, entry: _ActiveCheck) -> None:
         assert entry.runner is not None
-        outcome: Outcome | NotPermitted
+        outcome: Outcome | str
         with _RUNNING.track_inprogress():
             try:
                 outcome = await entry.runner.run()
             except NotPermitted as refusal:
-                outcome = refusal
+                outcome = str(refusal)  # the error itself would form a cycle with this frame
             except Exception as error:  # a bug in one kind of check must not stop the agent
                 log.exception("check failed to run", extra={"check": check_id})
                 outcome = critical(f"{type(error).__name__}: {error}")
@@ -153,8 +157,8 @@ class CheckRuns:
         entry.task = None
         self._schedule.ended(check_id, asyncio.get_running_loop().time())
         self._changed.set()
-        if isinstance(outcome, NotPermitted):
-            self._refused(check_id, str(outcome))
+        if isinstance(outcome, str):
+            self._refused(check_id, outcome)
             return
         _RUNS.labels(entry.type, outcome.status.value).inc()
         self._observed(check_id, outcome)

@@ -70,9 +70,9 @@ class _Content:
 class View:
     """One topic. ``index`` is the log index of its last change, deletions included. ``history`` names the log that the index belongs to;
     empty: the view has no snapshot. ``loads`` gets a higher number with each snapshot; the number is unique among all views of the process.
-    ``hides``: it has entries that the token of its readers may not see."""
+    ``hides``: it has entries that the token of its readers may not see. ``delta`` has the changed entries while listeners are called."""
 
-    __slots__ = ("__weakref__", "_content", "_listeners", "hides", "history", "index", "loads", "topic")
+    __slots__ = ("__weakref__", "_content", "_listeners", "delta", "hides", "history", "index", "loads", "topic")
 
     lasts: ClassVar[bool] = True
     """False for a first answer (``rostra.views.answer``), which caches nothing."""
@@ -83,6 +83,7 @@ class View:
         self.history = ""
         self.loads = 0
         self.hides = False
+        self.delta: Sequence[Entry] = ()
         self._content = _Content({}, 0)
         self._content.users = 1
         self._listeners: dict[Callable[[], None], None] = {}
@@ -178,7 +179,7 @@ class View:
         """``load`` with the present state of another view, whose content is then shared."""
         return self._load(other.history, other.index, other._content)
 
-    def apply(self, index: int, entries: Iterable[Entry], alike: Sequence[View] = ()) -> bool:
+    def apply(self, index: int, entries: Sequence[Entry], alike: Sequence[View] = ()) -> bool:
         """Applies a delta: an entry without value is deleted, any other is inserted or replaced. Returns False, and drops the delta, if it
         is not newer than the view. The delta is also for the views ``alike``, which have the same index and entries as this one."""
         if index <= self.index:
@@ -191,7 +192,9 @@ class View:
             view.index = index
             view._take(content)
         for view in views:
+            view.delta = entries
             view.announce()
+            view.delta = ()
         return True
 
     def drop(self) -> None:

@@ -73,6 +73,11 @@ CASES: dict[str, tuple[list[str], list[str]]] = {
         ["rostra_catalog_unrun_checks_count 2; rostra_catalog_unrun_checks_count,instance=b NaN"],
         ["rostra_catalog_unrun_checks_count 0; rostra_catalog_unrun_checks_count,instance=b NaN"],
     ),
+    "RostraNoGatewayReplica": (
+        ["rostra_catalog_agentless_gateway_connected 0; rostra_catalog_agentless_gateway_connected,instance=b NaN"],
+        ["rostra_catalog_agentless_gateway_connected 1; rostra_catalog_agentless_gateway_connected,instance=b NaN"],
+    ),
+    "RostraAgentlessLimitReached": (["rostra_catalog_agentless_limit_reached 1"], ["rostra_catalog_agentless_limit_reached 0"]),
     "RostraRegistrationsRefused": (["rostra_local_refused_entries 1"], ["rostra_local_refused_entries 0"]),
     "RostraCertificateEndsSoon": ([f"{SOON} 1"], [f"{SOON} 0; {LEFT} 130000"]),
     "RostraCertificateEnds": (

@@ -31,7 +31,7 @@ listen http
     option forwardfor
     option httpchk GET /health/ready
     http-response set-header X-Replica %s
-    default-server check port 9107 inter 500ms fall 2 rise 1
+    default-server check port 9090 inter 500ms fall 2 rise 1
     timeout check 30s
     server a {REPLICAS["a"]}:8500
     server b {REPLICAS["b"]}:8500
@@ -66,8 +66,8 @@ class Balanced:
 
     def start_replica(self, name: str) -> None:
         host = REPLICAS[name]
-        self.start(name, "gateway", f"-client={host}", f"-metrics-addr={host}:9107", *self._flags)
-        eventually(lambda: httpx.get(f"http://{host}:9107/health/ready", **PLAIN).is_success, LIMIT_S, f"{name} is ready")
+        self.start(name, "gateway", f"-client={host}", f"-metrics-addr={host}:9090", *self._flags)
+        eventually(lambda: httpx.get(f"http://{host}:9090/health/ready", **PLAIN).is_success, LIMIT_S, f"{name} is ready")
 
     def wait_until_used(self, *names: str) -> None:
         """Waits until HAProxy gives requests to these replicas, and to no other."""
@@ -111,3 +111,11 @@ def balanced(*, is_secure: bool, servers: int = 1, replica_flags: Sequence[str] 
         finally:
             for process in cluster.processes.values():
                 process.kill()
+
+
+def wait_for_renewal(primary):
+    def cycles():
+        return primary.log.read_text().count("the leader with the lock")
+
+    before = cycles()
+    eventually(lambda: cycles() > before, LIMIT_S, "Patroni confirms its lock")

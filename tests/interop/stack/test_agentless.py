@@ -23,7 +23,7 @@ from ...process.harness.running import Running
 from ..clients.libraries import LIBRARIES
 from ..patroni.members import binaries, members
 from ..patroni.observers import always_in_dns, holder, wait_for
-from .balanced import REPLICAS, balanced
+from .balanced import REPLICAS, balanced, wait_for_renewal
 from .isolation import isolated
 from .programs import AGENT, LIMIT_S, from_guide
 
@@ -119,14 +119,6 @@ def wait_until_failed(witness, server):
         return all(check["Status"] == "critical" for check in witness.api.get(f"/v1/health/node/{server.name}").json())
 
     eventually(has_failed, LIMIT_S, f"{server.name} has failed")
-
-
-def wait_for_renewal(primary):
-    def cycles():
-        return primary.log.read_text().count("the leader with the lock")
-
-    before = cycles()
-    eventually(lambda: cycles() > before, LIMIT_S, "Patroni confirms its lock")
 
 
 @isolated

@@ -68,9 +68,13 @@ class FakeConsensus(Partial):
     def last_index(self) -> int:
         return self.first_index + len(self.log) - 1
 
+    def date_ns(self) -> int:
+        """The time of the next entry."""
+        return self.first_ns + (self.last_index + 1) * 1_000_000
+
     def commit(self, data: bytes = b"", kind: raft_pb2.EntryKind.ValueType = raft_pb2.ENTRY_KIND_COMMAND) -> int:
         index = self.last_index + 1
-        self.log.append(raft_pb2.LogEntry(index=index, term=self.term, kind=kind, time_ns=self.first_ns + index * 1_000_000, data=data))
+        self.log.append(raft_pb2.LogEntry(index=index, term=self.term, kind=kind, time_ns=self.date_ns(), data=data))
         self.tell()
         return index
 

@@ -357,13 +357,15 @@ def test_a_check_that_has_not_run_yet_and_one_of_the_node_take_no_service_with_t
     assert local.overdue(1000.0) == []
 
 
-def test_registering_again_does_not_start_the_count_anew() -> None:
+@pytest.mark.parametrize("repeats_check", [True, False])
+def test_registering_again_restarts_the_removal_timer(repeats_check: bool) -> None:
     local = state()
     checks = [run("http", deregister_critical_service_after_s=60.0)]
     local.register_service(WEB, checks, now=0.0)
     local.observe("http", CRITICAL, "", 0.0)
-    local.register_service(WEB, checks, now=50.0)
-    assert local.overdue(61.0) == ["web"]
+    local.register_service(WEB, checks if repeats_check else (), now=50.0)
+    local.observe("http", CRITICAL, "", 51.0)
+    assert (local.overdue(109.0), local.overdue(112.0)) == ([], ["web"])
 
 
 # Aliases

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.runners import RUNNER_SERVICE, is_runner, passing_runners
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, forbidden
+from rostra.v1.common_pb2 import GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN
 from rostra.v1.console_pb2 import AgentlessCounts, CountUnrunChecksResponse
 
 
@@ -38,9 +39,27 @@ def of_unrun(unrun: CountUnrunChecksResponse) -> Verdict:
 
 
 def of_agentless(counts: AgentlessCounts) -> Verdict:
-    """Always passes: an instance without a check and a session without a TTL are valid, and an operator cannot change them."""
-    return Verdict(
-        State.PASSING,
+    """Warns only about what an operator can fix. An application's own choices and mistakes are only counted."""
+    text = (
         f"Instances registered through gateway replicas: {counts.instances:,}. Without a health check: {counts.unchecked_instances:,}. "
-        f"Sessions that never expire: {counts.endless_sessions:,}.",
+        f"Sessions that never expire: {counts.endless_sessions:,}."
     )
+    if counts.unconfirmed_instances:
+        text += f" Restored, and in maintenance mode until confirmed: {counts.unconfirmed_instances:,}."
+    if counts.refused_checks:
+        text += f" Checks with a target that runners refuse: {counts.refused_checks:,} (see rostra explain SERVICE)."
+    if counts.gateways == GATEWAY_PRESENCE_MISSING:
+        return Verdict(
+            State.WARNING,
+            f"No gateway replica is connected: TTL checks expire, but no instance is removed. {text}",
+            "Start a gateway replica, or check its connection to port 8300. Upgrade replicas that are older than the servers.",
+        )
+    if counts.reached_limit:
+        return Verdict(
+            State.WARNING,
+            f"The limit {counts.reached_limit} is reached, so new registrations fail. {text}",
+            "Remove dead instances with rostra services deregister -node NODE -id ID, or raise the limit on the servers.",
+        )
+    if counts.gateways == GATEWAY_PRESENCE_UNKNOWN:
+        return Verdict(State.UNKNOWN, f"The leader has not yet confirmed that a gateway replica is connected. {text}", "Try again in 20 s.")
+    return Verdict(State.PASSING, text)

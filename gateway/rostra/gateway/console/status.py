@@ -35,6 +35,7 @@ from rostra.gateway.console.split_servers import of_disks, of_older_agents
 from rostra.gateway.console.troubles import Sight, has_lost_cluster, of_refusal, of_troubles
 from rostra.gateway.console.verdicts import OwnToken, Verdict
 from rostra.gateway.http.request import Request
+from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.views.callers import EVERYBODY, UNREACHABLE, Callers
 
 VERDICT_S: Final = 2 * ANSWER_S + 1
@@ -69,7 +70,8 @@ class Status(Subject):
             }
             encrypted = tasks.create_task(self._is_gossip_encrypted(hidden))
             replicas = tasks.create_task(self._replicas(request))
-            runners = tasks.create_task(self._of_runners(request))
+            connected: list[ConnectedReplica] = []
+            runners = tasks.create_task(self._of_runners(request, connected))
             judged = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
         found = {subject: task.result() for subject, task in judged.items()}
         if (older := of_older_agents(visible(members.result() or (), request), settings.datacenter)) is not None:
@@ -90,7 +92,7 @@ class Status(Subject):
             "state": verdicts.worst(each.state for each in found.values()),
             "verdicts": [{"subject": subject, **msgspec.structs.asdict(each)} for subject, each in found.items()],
             "services": [{key: value for key, value in msgspec.to_builtins(each).items() if key not in _JUDGED} for each in processes],
-            "replicas": replicas.result(),
+            "replicas": _with_versions(replicas.result(), connected),
             "gossip_encrypted": encrypted.result(),
             "hidden": hidden,
         }
@@ -125,8 +127,9 @@ class Status(Subject):
         cluster = await self._situation.cluster_of(request, await members)
         return verdicts.of_servers(cluster, self._backends.unreached(), is_secure=self._settings.is_secure_cluster)
 
-    async def _of_runners(self, request: Request) -> dict[str, Verdict | None]:
-        """The verdicts about nodes without an agent, by subject. Most clusters have none. Another verdict reports a server outage."""
+    async def _of_runners(self, request: Request, connected: list[ConnectedReplica]) -> dict[str, Verdict | None]:
+        """The verdicts about nodes without an agent, by subject. Most clusters have none. Another verdict reports a server outage.
+        Adds the replicas that the leader knows to ``connected``."""
         if request.rights is UNCHECKED or not self._backends.reader.contact.known_leader:
             return {}
         try:
@@ -143,9 +146,9 @@ class Status(Subject):
                 and msgspec.structs.replace(runners, text=f"{runners.text} The server is too old to count unrun checks.")
             }
         except (RostraError, TimeoutError):
-            return {
-                "external": runners and verdicts.merged(runners, verdicts.unanswered("no server has counted the checks that nobody runs"))
-            }
+            unknown = verdicts.unanswered("no server has counted the checks that nobody runs")
+            return {"external": unknown if runners is None else verdicts.merged(runners, unknown)}
+        connected += unrun.replicas
         if unrun.count:
             runners = of_unrun(unrun) if runners is None else verdicts.merged(runners, of_unrun(unrun))
         return {"external": runners, "agentless": of_agentless(unrun.agentless) if unrun.HasField("agentless") else None}
@@ -230,3 +233,16 @@ async def _own_token(callers: Callers, secret: str) -> OwnToken:
     if rights is EVERYBODY:  # by down_policy
         raise Unavailable(UNREACHABLE)
     return OwnToken(bool(secret), rights.caller.permissions)
+
+
+def _with_versions(admitted: list[Fields] | None, connected: Sequence[ConnectedReplica]) -> list[Fields] | None:
+    """Adds each replica's version, which is empty if unknown. Without admission records, lists the connected replicas."""
+    if admitted is not None:
+        versions = {each.name.lower(): each.version for each in connected}
+        return [{**each, "version": versions.get(each["name"].lower(), "")} for each in admitted]
+    now_ms = time.time_ns() // 1_000_000
+    rows: list[Fields] = [
+        {"name": each.name, "address": each.address, "state": "reporting", "reported_ms": now_ms - each.age_ms, "version": each.version}
+        for each in reversed(connected)
+    ]
+    return rows or None

@@ -8,8 +8,11 @@ from rostra.agent.assembly import Assembly
 from rostra.agent.replica.agent_servicer import NO_AGENT, NO_GOSSIP, ReplicaAgent, refusing_the_rest
 from rostra.agent.replica.gossip_servicer import ServersGossip
 from rostra.agent.replica.readiness import Readiness
+from rostra.agent.replica.reports import Reports
 from rostra.agent.replica.servers import ServersOfReplica
+from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.v1 import agent_pb2, agent_pb2_grpc, event_pb2, event_pb2_grpc, gossip_pb2, gossip_pb2_grpc
+from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.views.upstreams import Upstreams
 
 
@@ -30,7 +33,13 @@ def build_stand_ins(assembly: Assembly, upstreams: Upstreams) -> None:
     assert hub is not None
     assert servers is not None
     agent = ReplicaAgent(assembly.control, hub.callers, servers, assembly.settings.agentless.client_address)
-    gossip = ServersGossip(servers, upstreams, lambda: (tokens.for_agent or tokens.for_dns) if tokens is not None else "")
+
+    def own_token() -> str:
+        return (tokens.for_agent or tokens.for_dns) if tokens is not None else ""
+
+    report = ConnectedReplica(name=assembly.identity.name, version=assembly.control.version, is_gateway=wiring.is_here("gateway"))
+    assembly.parts.append(Reports(report, AgentlessClient(servers), own_token))
+    gossip = ServersGossip(servers, upstreams, own_token)
     wiring.handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, refusing_the_rest(gossip_pb2, NO_GOSSIP, gossip))
     assembly.replica = agent
     if wiring.is_here("gateway"):

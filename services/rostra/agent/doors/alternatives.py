@@ -37,6 +37,7 @@ ALTERNATIVES: Final[Mapping[str, str]] = {
     "MaintenanceService/ReportMaintenance": "MaintenanceService.OrderMaintenance",
     "AgentlessService/ChangeVirtualNode": "AgentService.RegisterService",
     "AgentlessService/SendHeartbeat": "AgentService.UpdateTtl",
+    "AgentlessService/ReportReplica": "ConsoleService.CountUnrunChecks",
     "AgentlessService/GetVirtualNode": "AgentService.ListLocalServices",
     "RoleService/ListRoles": "NodeService.ListProcesses",
     "ProcessService/Report": "NodeService.ListProcesses",

@@ -6,5 +6,6 @@
 ``agent_servicer``   AgentService and EventService: describes the process, and passes services and checks to the servers
 ``client_address``   the address that selects a client's virtual node
 ``sessions``         gRPC sessions on virtual nodes
+``reports``          tells the leader that the replica is connected
 ``readiness``        when a balancer may send requests, and the time for which they are still answered after SIGTERM
 """

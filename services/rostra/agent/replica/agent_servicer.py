@@ -15,7 +15,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from rostra.agent.control import Control
-from rostra.agent.replica.client_address import client_address
+from rostra.agent.replica.client_address import client_address, sender_address
 from rostra.common.access.levels import Level, Resource
 from rostra.common.agent_api.messages import requested_wait_s
 from rostra.common.agent_api.unknown import warning_if_unknown
@@ -39,7 +39,7 @@ OLD_SERVERS: Final = (
     "send this request to an agent, or use /v1/catalog/register"
 )
 NO_GOSSIP: Final = "this gateway is a replica, and takes no part in gossip: send this request to an agent"
-_HTTP_CLIENT: Final[ContextVar[str]] = ContextVar("address of the HTTP client", default="")
+_HTTP_CLIENT: Final[ContextVar[tuple[str, str]]] = ContextVar("addresses of the HTTP client", default=("", ""))
 
 
 class ReplicaAgent:
@@ -63,7 +63,7 @@ class ReplicaAgent:
         return (await self._servers.connection()).server.name
 
     def note_client(self, peer: str, headers: Mapping[str, str]) -> None:
-        _HTTP_CLIENT.set(client_address(self._address_source, peer, headers))
+        _HTTP_CLIENT.set(self._addresses_in(peer, headers))
 
     async def create_session(self, session: Session) -> str | None:
         response = await self.create_virtual_session(sessions_pb2.CreateSessionRequest(session=session_to_proto(session)), None)
@@ -74,8 +74,9 @@ class ReplicaAgent:
     ) -> sessions_pb2.CreateSessionResponse | None:
         """Returns None if the session needs a server's node."""
         response: sessions_pb2.CreateSessionResponse | None = None
+        address, _ = self._addresses(context)
         try:
-            response = await self._client.call(self._address(context), "create_session", request, request_id=request.header.request_id)
+            response = await self._client.call(address, "create_session", request, request_id=request.header.request_id)
         except Unsupported as error:
             if (now := asyncio.get_running_loop().time()) - self._warned_at >= WARN_EVERY_S:
                 self._warned_at = now
@@ -131,19 +132,25 @@ class ReplicaAgent:
         )
 
     async def _pass_on(self, kind: str, request: Any, context: Any, wait_s: float = 0.0) -> Any:
+        address, sender = self._addresses(context)
         try:
-            return await self._client.call(self._address(context), kind, request, wait_s=wait_s)
+            return await self._client.call(address, kind, request, wait_s=wait_s, sender=sender)
         except Unsupported as error:
             if not getattr(request, "paged", True):  # the list may be too large instead
                 raise
             raise Unsupported(f"{OLD_SERVERS} ({error})") from None
 
-    def _address(self, context: Any) -> str:
-        """Returns the address that selects the virtual node. Also notes the peer of a gRPC call, for the audit log."""
+    def _addresses_in(self, peer: str, headers: Mapping[str, str]) -> tuple[str, str]:
+        """Returns the address that selects the virtual node and, if that is empty, the apparent address of the sender."""
+        address = client_address(self._address_source, peer, headers)
+        return address, "" if address else sender_address(peer, headers)
+
+    def _addresses(self, context: Any) -> tuple[str, str]:
+        """Returns the addresses of the current request. Also notes the peer of a gRPC call, for the audit log."""
         if context is None or getattr(context, "is_in_process", False):
             return _HTTP_CLIENT.get()
         CLIENT.set(peer_address(context))
-        return client_address(self._address_source, CLIENT.get(), {key: str(value) for key, value in context.invocation_metadata() or ()})
+        return self._addresses_in(CLIENT.get(), {key: str(value) for key, value in context.invocation_metadata() or ()})
 
 
 def refusing_the_rest(contract: Any, advice: str, servicer: object = None) -> object:

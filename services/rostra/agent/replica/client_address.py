@@ -11,6 +11,8 @@ from rostra.errors import BadRequest
 
 PEER: Final = "peer"
 _WITH_PORT: Final = re.compile(r"\[(.+)\](?::\d+)?|([\d.]+):\d+")
+_FORWARDED_FOR: Final = re.compile(r'(?:^|;) ?for="?([^;"]*)', re.IGNORECASE)
+"""In an element of the header Forwarded (RFC 7239)."""
 
 
 def client_address(source: str, peer: str, headers: Mapping[str, str]) -> str:
@@ -22,9 +24,19 @@ def client_address(source: str, peer: str, headers: Mapping[str, str]) -> str:
         return _ip_address(peer)  # a Unix socket has none
     if source.lower() not in headers:
         return ""
-    if address := _ip_address(headers[source.lower()].rpartition(",")[2].strip()):
+    if address := _last_address(headers[source.lower()]):
         return address
     raise BadRequest(f"the header {source} must end with the client's IP address (agentless.client_address)", field=source)
+
+
+def sender_address(peer: str, headers: Mapping[str, str]) -> str:
+    """Guesses the address of a client of the shared node. It may be that of a proxy."""
+    return _last_address(headers.get("x-forwarded-for", peer))
+
+
+def _last_address(header: str) -> str:
+    last = header.rpartition(",")[2].strip()
+    return _ip_address(found[1] if (found := _FORWARDED_FOR.search(last)) else last)
 
 
 def _ip_address(text: str) -> str:

@@ -6,6 +6,7 @@ import asyncio
 from typing import Final
 
 from rostra.catalog.admission.edges import Failures
+from rostra.catalog.cluster.presence import Presence
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import fold
 from rostra.common.model.admission import HEARTBEAT_TIMEOUT_S
@@ -13,6 +14,7 @@ from rostra.common.role_clients.calls import answer_of
 from rostra.errors import NotLeader, RostraError, Unsupported
 from rostra.v1.catalog_stream_pb2 import TrackReplicasRequest, TrackReplicasResponse
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+from rostra.v1.common_pb2 import GATEWAY_PRESENCE_UNKNOWN, ConnectedReplica
 
 LEADER_TIMEOUT_S: Final = 1.0
 
@@ -22,6 +24,7 @@ class Heartbeats:
 
     def __init__(self, parts: CatalogParts) -> None:
         self._parts = parts
+        self.presence = Presence()
         self._term = 0
         self._last: dict[str, tuple[float, bool]] = {}
         """By folded name: the time of the last heartbeat in ``_term``, and whether the replica was disconnected."""
@@ -34,12 +37,20 @@ class Heartbeats:
             return isinstance(error, Unsupported)  # a leader of version 0.6 expects no heartbeats
         return True
 
+    async def report(self, replica: ConnectedReplica) -> None:
+        """Records a report that has arrived at the server port. Raises ``RostraError``."""
+        await self._ask_leader(TrackReplicasRequest(report=replica))
+
+    async def survey(self) -> TrackReplicasResponse:
+        """Returns what the leader knows about the replicas."""
+        try:
+            return await self._ask_leader(TrackReplicasRequest())
+        except RostraError:
+            return TrackReplicasResponse(gateways=GATEWAY_PRESENCE_UNKNOWN)
+
     async def failures(self) -> Failures:
         """Returns the failures that the leader has detected. If it does not respond, only the reports in the log count."""
-        try:
-            response = await self._ask_leader(TrackReplicasRequest())
-        except RostraError:
-            return Failures()
+        response = await self.survey()
         return Failures(frozenset(response.overdue), frozenset(response.disconnected))
 
     def track(self, request: TrackReplicasRequest) -> TrackReplicasResponse:
@@ -49,16 +60,23 @@ class Heartbeats:
             raise NotLeader
         if self._term != leadership.term:  # another server may have received the heartbeats meanwhile
             self._term, self._last = leadership.term, {}
+        now = asyncio.get_running_loop().time()
+        if request.HasField("report"):
+            self.presence.report(request.report, now)
+            return TrackReplicasResponse()
         if request.name not in self._last:
             admitted = self._parts.driver.state.store.access.tokens.members
             self._last = {name: last for name, last in self._last.items() if name in admitted}
-        now = asyncio.get_running_loop().time()
+        elif not request.is_disconnected and not self.presence.has_reported(request.name):
+            self.presence.note_gateway(now)  # a replica of version 0.7, which does not name its roles
         if request.name:
             self._last[request.name] = now, request.is_disconnected
             return TrackReplicasResponse()
         return TrackReplicasResponse(
             overdue=[name for name, (at, _) in self._last.items() if now - at >= HEARTBEAT_TIMEOUT_S],
             disconnected=[name for name, (_, is_disconnected) in self._last.items() if is_disconnected],
+            connected=self.presence.replicas(now),
+            gateways=self.presence.gateways(now),
         )
 
     async def _ask_leader(self, request: TrackReplicasRequest) -> TrackReplicasResponse:

@@ -14,16 +14,18 @@ from msgspec.structs import replace
 from rostra.catalog import metrics
 from rostra.catalog.agentless.node_view import NodeView
 from rostra.catalog.agentless.plans import Plan
-from rostra.catalog.agentless.timers import STEP, SWEEP_S, VirtualTimers
+from rostra.catalog.agentless.timers import GRACE_S, STEP, SWEEP_S, TTL_FACTOR, VirtualTimers
 from rostra.catalog.agentless.writes import WHOLE_NODE, OrderedWrites
+from rostra.catalog.cluster.presence import Presence
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.store.store import Store
 from rostra.catalog.store.tables import Key
 from rostra.common.agent_api.rules import expired_output
-from rostra.common.model.authors import EXPIRY
-from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Service
+from rostra.common.model.authors import LEADER
+from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.changes import Command
 from rostra.common.model.keys import CatalogVerb, CheckOperation, ServiceOperation, Transaction
+from rostra.common.model.virtual_nodes import REPORT_S, with_id
 
 log = logging.getLogger("rostra.catalog")
 
@@ -37,21 +39,24 @@ RETRY_S: Final = 1.0
 class VirtualExpiry:
     """Implements ``LeaderTimers``."""
 
-    def __init__(self, timers: VirtualTimers, writes: OrderedWrites) -> None:
+    def __init__(self, timers: VirtualTimers, writes: OrderedWrites, presence: Presence) -> None:
+        self._presence = presence
         self._timers = timers
         self._writes = writes
         self._pending = 0
 
     def restart(self) -> None:
         self._timers.restart()
+        self._presence.restart()
 
     def step(self, store: Store, term: int, now: float) -> float | None:
+        self._presence.observe(asyncio.get_running_loop().time())
         has_more = self._timers.follow(store, now)
         due = islice(self._timers.queue.due(now), STEP)
         while self._pending < MAX_WRITES and (key := next(due, None)) is not None:
             check = self._timers.refresh(store, key, now)
             if not key[1]:
-                self._remove_if_empty(store, key[0], term)
+                self._sweep(store, key[0], term)
             elif check is not None and key not in self._timers.queue:  # otherwise it has just changed
                 self._expire(store, key, check, term, now)
         if has_more:
@@ -61,6 +66,10 @@ class VirtualExpiry:
     def _expire(self, store: Store, key: Key, check: Check, term: int, now: float) -> None:
         is_critical = check.status is HealthStatus.CRITICAL
         if is_critical and not (check.service_id and check.definition.deregister_critical_service_after_s > 0):
+            return
+        heartbeat_s = check.definition.ttl_s * TTL_FACTOR + GRACE_S
+        if is_critical and not self._presence.is_connected(asyncio.get_running_loop().time(), for_s=heartbeat_s):
+            self._timers.queue.set(key, now + REPORT_S)
             return
         self._timers.queue.set(key, now + RETRY_S)  # a heartbeat or the applied write replaces this
         ids = (check.check_id, check.service_id)
@@ -73,11 +82,17 @@ class VirtualExpiry:
             command = result_command(check, HealthStatus.CRITICAL, expired_output(self._timers.with_output(check).output))
         self._write(store, key[0], ids, command, term, partial(_report, check))
 
-    def _remove_if_empty(self, store: Store, node: str, term: int) -> None:
-        usage = store.virtual.nodes.get(node)
-        if usage is not None and not (usage.instances or store.sessions.count_on(node) or self._writes.is_in_use(node)):
+    def _sweep(self, store: Store, node: str, term: int) -> None:
+        """Removes a node that is empty, and gives an ID to one that version 0.7 has stored."""
+        usage, stored = store.virtual.nodes.get(node), store.nodes.get(node)
+        if usage is None or stored is None:
+            return
+        if not (usage.instances or store.sessions.count_on(node) or self._writes.is_in_use(node)):
             report = partial(log.debug, "empty virtual node removed", extra={"node": node})
             self._write(store, node, (WHOLE_NODE,), Deregistration(node), term, report)
+        elif not stored.id and self._writes.blocker(node, ()) is None:
+            report = partial(log.debug, "virtual node got its ID", extra={"node": node})
+            self._write(store, node, (WHOLE_NODE,), Registration(with_id(stored)), term, report)
 
     def _write(self, store: Store, node: str, ids: Sequence[str], command: Command, term: int, report: Callable[[], None]) -> None:
         def finish(done: asyncio.Future[CommandOutcome]) -> None:
@@ -86,7 +101,7 @@ class VirtualExpiry:
                 report()
 
         self._pending += 1
-        self._writes.start(NodeView(store, Node(node, "")), ids, Plan(command), term=term, author=EXPIRY).add_done_callback(finish)
+        self._writes.start(NodeView(store, Node(node, "")), ids, Plan(command), term=term, author=LEADER).add_done_callback(finish)
 
 
 def result_command(check: Check, status: HealthStatus, output: str) -> Transaction:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from itertools import chain
 from typing import Final, TypeVar
 
 from msgspec import Struct
@@ -16,16 +17,18 @@ from rostra.catalog.store.virtual_index import is_active
 from rostra.common.agent_api.rules import MAINTENANCE, kinds_of, refusal_of
 from rostra.common.model.catalog import CONSUL_SERVICE, Check, Deregistration, HealthStatus, Registration, Service
 from rostra.common.model.changes import Command, CommandGroup
-from rostra.common.model.runners import RUNNER_SERVICE, group_of, passing_runners
-from rostra.common.model.virtual_nodes import NO_RUNNER
+from rostra.common.model.runners import NOT_RUN, RUN_KINDS, RUNNER_SERVICE, group_of, passing_runners
+from rostra.common.model.virtual_nodes import LOOPBACK, NO_RUNNER, is_loopback, is_unconfirmed, with_id
 from rostra.errors import BadRequest, Busy, Conflict
 
 DEREGISTER_AFTER_S: Final = 72 * 3600.0
 """The default of ``DeregisterCriticalServiceAfter``. Gossip removes a dead agent after the same time."""
 LIMIT_RETRY_S: Final = 10.0
-PUBLIC_HEADERS: Final = ("Host", "Accept", "Content-Type", "User-Agent")
+PUBLIC_HEADERS: Final = ("Host", "Accept", "Content-Type", "User-Agent", "X-Use-Status-Code-From-Response")
+"""Steeltoe adds the last one to every HTTP check."""
 _FIELDS: Final = {"args": "Args"}
 _CREDENTIALS: Final = re.compile(r"([^/?#]*//)?[^/?#]*@")
+_HOST: Final = re.compile(r"(?:\w+://)?(\[[^]]*]|[^:/?#]*)")
 _IS_PUBLIC: Final = "at a gateway replica, because every reader of the service can see the check's definition"
 
 R = TypeVar("R", Service, Check)
@@ -37,6 +40,8 @@ class Plan(Struct, frozen=True):
     command: Command
     instances: int = 0
     active_checks: int = 0
+    predecessors: tuple[str, ...] = ()
+    """The IDs of the other instances that the command removes."""
 
 
 def plan_service(view: NodeView, service: Service, checks: Sequence[Check], *, replace_checks: bool) -> Plan | None:
@@ -51,8 +56,7 @@ def plan_service(view: NodeView, service: Service, checks: Sequence[Check], *, r
     old = view.service(service.id)
     if old is None or not has_moved(view, old, service):
         return _plan(view, service, checks, replace_checks=replace_checks)
-    statuses = {check.status for check in view.checks_of(old.id) if check.type != MAINTENANCE}
-    if statuses and HealthStatus.CRITICAL not in statuses:
+    if _is_live(view.checks_of(old.id)):
         advice = "use a unique ID" if view.node.address else "use a unique ID, or set agentless.client_address on the replicas"
         raise Conflict(f'ID "{service.id}" belongs to a healthy instance at {old.address or view.node.address}: {advice}')
     return _plan(view, service, checks, is_move=True)
@@ -67,35 +71,58 @@ def has_moved(view: NodeView, old: Service, new: Service) -> bool:
     return (old.address or view.node.address) != (new.address or view.node.address)
 
 
+def _is_live(checks: Sequence[Check]) -> bool:
+    """Whether an instance with these checks is known to be running."""
+    statuses = {check.status for check in checks if check.type != MAINTENANCE or is_unconfirmed(check)}
+    return bool(statuses) and HealthStatus.CRITICAL not in statuses
+
+
 def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_checks: bool = False, is_move: bool = False) -> Plan | None:
     node = view.node.name
     present = {fold(check.check_id): check for check in view.checks_of(service.id)}
     before = {} if is_move else present
-    after = {} if replace_checks else dict(before)
+    after = {} if replace_checks else {key: check for key, check in before.items() if not is_unconfirmed(check)}
+    predecessors = _dead_owners(view, [check for check in checks if fold(check.check_id) not in present])
     for check in checks:
         key = fold(check.check_id)
-        if key not in present and view.check(key) is not None:
-            raise Conflict(f'CheckID "{check.check_id}" belongs to another instance: use a unique ID')
-        after[key] = _with_status(view, check, before.get(key))
+        after[key] = _with_status(view, service, check, before.get(key))
         if after.keys() - before.keys() and sum(each.type != MAINTENANCE for each in after.values()) > MAX_CHECKS:
             raise Busy(f"Checks: an instance has at most {MAX_CHECKS} checks at a gateway replica", retry_after_s=LIMIT_RETRY_S)
 
     placed = [
         replace(each, node=node, service_id=service.id, service_name=service.name, service_tags=service.tags) for each in after.values()
     ]
-    changed = tuple(check for check in placed if not _is_stored(check, before.get(fold(check.check_id))))
-    removals = [Deregistration(node, check_id=check.check_id) for key, check in before.items() if key not in after]
+    # A failing check is removed and added again, which restarts its removal timer at every leader and runner.
+    kept = {key: check for key, check in before.items() if key in after and not _is_failing(check)}
+    changed = tuple(check for check in placed if not _is_stored(check, kept.get(fold(check.check_id))))
+    removals = [Deregistration(node, check_id=check.check_id) for key, check in before.items() if key not in kept]
+    removals += (Deregistration(node, service_id) for service_id in predecessors)
     if is_move:  # also ends the sessions that depend on the old instance
         removals.append(Deregistration(node, service.id))
     old = view.service(service.id)
     if _is_stored(service, old) and not changed and not removals:
         return None
-    registration = Registration(view.node, skip_node_update=True, service=None if service is old else service, checks=changed)
+    registration = Registration(with_id(view.node), skip_node_update=True, service=None if service is old else service, checks=changed)
+    replaced = chain(present.values(), *map(view.checks_of, predecessors))
     return Plan(
         CommandGroup((*removals, registration)),
-        instances=int(old is None),
-        active_checks=sum(map(is_active, placed)) - sum(map(is_active, present.values())),
+        instances=int(old is None and not predecessors),
+        active_checks=sum(map(is_active, placed)) - sum(map(is_active, replaced)),
+        predecessors=predecessors,
     )
+
+
+def _is_failing(check: Check) -> bool:
+    return check.status is HealthStatus.CRITICAL and check.type != MAINTENANCE
+
+
+def _dead_owners(view: NodeView, checks: Sequence[Check]) -> tuple[str, ...]:
+    """Returns the IDs of the instances that have these check IDs. Raises ``Conflict`` if one of them is live."""
+    taken = [stored for check in checks if (stored := view.check(check.check_id)) is not None]
+    for check in taken:
+        if not check.service_id or _is_live(view.checks_of(check.service_id)):
+            raise Conflict(f'CheckID "{check.check_id}" belongs to another instance: use a unique ID')
+    return tuple(dict.fromkeys(check.service_id for check in taken))
 
 
 def _supported(check: Check) -> Check:
@@ -115,15 +142,22 @@ def _supported(check: Check) -> Check:
     return replace(check, definition=replace(definition, deregister_critical_service_after_s=after_s))
 
 
-def _with_status(view: NodeView, check: Check, old: Check | None) -> Check:
+def _with_status(view: NodeView, service: Service, check: Check, old: Check | None) -> Check:
     """Keeps the status of an existing check. A new definition that nothing can run is critical."""
     if is_active(check) and (old is None or old.definition != check.definition):
         group = group_of(view.store.nodes.get(view.node.name) or view.node)
         if not passing_runners(view.store.instances(RUNNER_SERVICE)).get(group):
-            return replace(check, status=HealthStatus.CRITICAL, output=NO_RUNNER)
+            is_misdirected = _targets_loopback(check) and not is_loopback(view.node.address or service.address)
+            return replace(check, status=HealthStatus.CRITICAL, output=NOT_RUN + LOOPBACK if is_misdirected else NO_RUNNER)
     if old is None or check.type == MAINTENANCE != old.type:
         return check
     return replace(check, status=old.status, output=old.output, status_since_ns=old.status_since_ns)
+
+
+def _targets_loopback(check: Check) -> bool:
+    """Judges only the text. A runner also resolves names and follows redirects."""
+    hosts = (_HOST.match(target) for kind in RUN_KINDS if (target := getattr(check.definition, kind)))
+    return any(host is not None and is_loopback(host[1].strip("[]") or "localhost") for host in hosts)
 
 
 def _is_stored(new: R, old: R | None) -> bool:

@@ -31,9 +31,11 @@ from rostra.common.model.authors import client_author
 from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, Node, Registration, maintenance_check_id
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.keys import CatalogVerb, CheckOperation, Transaction
 from rostra.common.model.proto import service_from_proto
 from rostra.common.model.proto_keys import session_from_proto
 from rostra.common.model.sessions import CreateSession, Session
+from rostra.common.model.virtual_nodes import is_unconfirmed, with_id
 from rostra.common.rpc.time_slices import take_turn
 from rostra.errors import BadRequest, Busy, Conflict, NotReady, PermissionDenied, Unsupported
 from rostra.v1 import agent_pb2, sessions_pb2
@@ -46,6 +48,8 @@ class Call(Struct):
 
     node: Node
     request_id: bytes = b""
+    sender: str = ""
+    """The apparent address of a heartbeat for the shared node."""
     index: int = 0
     """Becomes the log index of the request's write, if it needs one."""
 
@@ -98,7 +102,13 @@ class Registry(Servicer):
         rules.refuse_reserved_ids(checks)
         service, checks = rules.accepted_service(call.node.name, service, checks)
         old = turn.view.service(service.id)
-        await self._write(call, turn, plan_service(turn.view, service, checks, replace_checks=request.replace_existing_checks))
+        try:
+            plan = plan_service(turn.view, service, checks, replace_checks=request.replace_existing_checks)
+        except Conflict:
+            for taken in filter(None, map(turn.view.check, check_ids)):
+                self._timers.note_rival(taken, service.address)
+            raise
+        await self._write(call, turn, plan)
         self._renew(call, checks)
         if old is not None and has_moved(turn.view, old, service):
             fields = {"node": call.node.name, "service": service.id, "from": old.address, "to": service.address}
@@ -165,6 +175,13 @@ class Registry(Servicer):
             turn = await self._turn(call, check_id)
             turn.guard.use_check(turn.view, check_id, Level.WRITE)
         check = rules.ttl_check(turn.view.check(check_id), check_id)
+        owner = turn.view.service(check.service_id)
+        if owner is not None and call.sender != owner.address and not self._timers.accepts(check, call.sender):
+            raise rules.unknown_check(check_id)
+        if (mark := turn.view.check(maintenance_check_id(check.service_id))) is not None and is_unconfirmed(mark):
+            confirmation = Transaction((CheckOperation(CatalogVerb.DELETE_CAS, mark), *result_command(check, status, "").operations))
+            await self._write(call, turn, Plan(confirmation))
+            return await self.update_ttl(call, request)
         limit = rules.output_limit(check, settings.check_output_max_size)
         output = "" if settings.discard_check_output else rules.truncated_output(request.output, limit)
         if status is not check.status:
@@ -186,7 +203,7 @@ class Registry(Servicer):
         session = self._new_session(session_from_proto(request.session), call.request_id)
         node_checks, checks = _without_gossip(session.node_checks), _without_gossip(session.checks)
         session = replace(session, node=call.node.name, node_checks=node_checks, checks=checks)
-        plan = Plan(CommandGroup((Registration(call.node, skip_node_update=True), CreateSession(session))))
+        plan = Plan(CommandGroup((Registration(with_id(call.node), skip_node_update=True), CreateSession(session))))
         try:
             turn = await self._turn(call, session.id)
             check_command(CreateSession(session), turn.caller, turn.view.store)
@@ -230,6 +247,8 @@ class Registry(Servicer):
         if outcome.error is not None:
             raise outcome.error
         call.index = outcome.index
+        for service_id in plan.predecessors:
+            log.warning("critical instance replaced by another with its CheckID", extra={"node": call.node.name, "service": service_id})
 
     def _renew(self, call: Call, checks: Sequence[Check]) -> None:
         for check in checks:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
 from grpc import aio
 
+from rostra.catalog.admission.heartbeats import Heartbeats
 from rostra.catalog.agentless.node_view import NodeView
 from rostra.catalog.agentless.registry import Call, Registry
 from rostra.catalog.serving.datacenters import in_any_datacenter
@@ -18,28 +20,34 @@ from rostra.common.agent_api import messages
 from rostra.common.agent_api.guard import Guard
 from rostra.common.model.catalog import Node
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.links import printable
 from rostra.common.model.topics import ACCESS_TOPIC, Topic, TopicKind
 from rostra.common.model.virtual_nodes import virtual_node
 from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.rpc.batches.calling import Batches
 from rostra.common.rpc.caller import CLIENT, client_addresses
-from rostra.errors import BadRequest
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.errors import BadRequest, NotLeader
 from rostra.v1 import agent_pb2, agentless_pb2, catalog_pb2
 from rostra.v1.agentless_pb2_grpc import AgentlessServiceServicer, AgentlessServiceStub
+from rostra.v1.common_pb2 import ConnectedReplica
 
 ATTEMPT_S: Final = 2.0
 """How long a follower waits for the leader before it tries again, perhaps with a new leader."""
-CHANGE_ATTEMPT_S: Final = 5.0
-"""The same for a change, which may wait in the leader's write queue for half of the hold time."""
+CHANGE_ATTEMPT_S: Final = HOLD_S + 1
+"""The same for a change, which may wait in the leader's write queue for the hold time."""
+MAX_REPORT_BYTES: Final = 512
 
 
 class AgentlessServicer(Servicer, AgentlessServiceServicer):
     """A request's field, its response's field and the method of ``Registry`` have the same name."""
 
-    def __init__(self, parts: CatalogParts, registry: Registry) -> None:
+    def __init__(self, parts: CatalogParts, registry: Registry, heartbeats: Heartbeats) -> None:
         super().__init__(parts)
         self._registry = registry
+        self._heartbeats = heartbeats
+        self._leadership = parts.leadership
         self._to_leader = Batches()
 
     @in_any_datacenter(AgentlessServiceStub)
@@ -63,10 +71,21 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
             case kind:  # only the leader has the latest outputs of checks
                 return await self._at_leader("GetVirtualNode", kind, request, agentless_pb2.GetVirtualNodeResponse, ATTEMPT_S)
 
+    async def ReportReplica(self, request: agentless_pb2.ReportReplicaRequest, context: Any) -> agentless_pb2.ReportReplicaResponse:
+        told = request.replica
+        if not told.name or told.ByteSize() > MAX_REPORT_BYTES:
+            raise BadRequest(f"replica needs a name, and can have at most {MAX_REPORT_BYTES} bytes", field="replica")
+        name, version = printable(told.name), printable(told.version)
+        await self._heartbeats.report(
+            ConnectedReplica(name=name, version=version, is_gateway=told.is_gateway, address=client_addresses()[0])
+        )
+        return agentless_pb2.ReportReplicaResponse()
+
     async def _at_leader(self, method: str, kind: str, request: Any, response_type: Any, attempt_s: float) -> Any:
-        call = Call(_node(request.client_address), request.header.request_id)
+        call = Call(_node(request.client_address), request.header.request_id, getattr(request, "sender_address", ""))
 
         async def here() -> Any:
+            self._heartbeats.presence.note_gateway(asyncio.get_running_loop().time())
             response = response_type(**{kind: await getattr(self._registry, kind)(call, getattr(request, kind))})
             if call.index:
                 response.index = call.index
@@ -75,11 +94,31 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         async def there(channel: aio.Channel) -> Any:
             before = CLIENT.set(client_addresses()[0])  # for the leader's audit log
             try:
-                return await AgentlessClient(OneServer(channel, self._to_leader)).forward(method, request, attempt_s)
+                async with self._until_another_leader():
+                    return await AgentlessClient(OneServer(channel, self._to_leader)).forward(method, request, attempt_s)
             finally:
                 CLIENT.reset(before)
 
         return await self._leader.ask(here, there, timeout_s(request.header))
+
+    @asynccontextmanager
+    async def _until_another_leader(self) -> AsyncIterator[None]:
+        """Ends the block with ``NotLeader`` after an election, so that a frozen leader does not use up the hold time."""
+        leader = self._leadership.current.leader
+
+        def notice() -> None:
+            if self._leadership.current.leader not in ("", leader) and not limit.expired():
+                limit.reschedule(0)
+
+        try:
+            async with asyncio.timeout(None) as limit:
+                forget = self._leadership.listen(notice)
+                try:
+                    yield
+                finally:
+                    forget()
+        except TimeoutError:
+            raise NotLeader from None
 
     async def _fresh(self, request: agentless_pb2.GetVirtualNodeRequest) -> tuple[NodeView, Guard]:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))

@@ -7,7 +7,7 @@ an empty ID, and says when to look whether the node is empty.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Final
 
@@ -35,12 +35,17 @@ class _Tracked(Struct, gc=False):
     output: str
     """Of the last heartbeat."""
     write_output_at: float | None = None
+    sender: str = ""
+    """The last address, other than the instance's own, from which a heartbeat was accepted."""
+    rival: str = ""
+    """The address of the last registration that was refused because of this check."""
 
 
 class VirtualTimers:
     """Follows the store, so it does not matter who has written a check."""
 
-    def __init__(self, output_delay_s: float, rng: random.Random) -> None:
+    def __init__(self, output_delay_s: float, rng: random.Random, date_ns: Callable[[], int]) -> None:
+        self._date_ns = date_ns
         self._output_delay_s = output_delay_s
         self._rng = rng
         self._store: Store | None = None
@@ -68,12 +73,12 @@ class VirtualTimers:
         if self._unscanned is not None:
             keys = list(islice(self._unscanned, STEP))
             now += GRACE_S
-            if len(keys) < STEP:
-                self._unscanned = None
         else:
             keys = [changed.pop() for _ in range(min(len(changed), STEP))]
         for key in keys:
             self.refresh(store, key, now)
+        if len(keys) < STEP:
+            self._unscanned = None
         return self._unscanned is not None or bool(changed)
 
     def refresh(self, store: Store, key: Key, now: float) -> Check | None:
@@ -96,6 +101,19 @@ class VirtualTimers:
         self._track(key, check, now)
         if check.status is not HealthStatus.CRITICAL:
             self._start(key, check, now)
+
+    def note_rival(self, check: Check, address: str) -> None:
+        """Records that an application at this address wants the check's ID."""
+        if (tracked := self._tracked.get(_key(check))) is not None and address != tracked.sender:
+            tracked.rival = address
+
+    def accepts(self, check: Check, sender: str) -> bool:
+        """Whether a heartbeat from this address counts. Those of a refused successor would keep its dead predecessor passing."""
+        if sender and (tracked := self._tracked.get(_key(check))) is not None:
+            if sender == tracked.rival:
+                return False
+            tracked.sender = sender
+        return True
 
     def keep_output(self, check: Check, output: str, now: float) -> bool:
         """Keeps the output of a heartbeat. Returns whether it is time to write it. Delays vary, so that the writes are spread out."""
@@ -120,8 +138,10 @@ class VirtualTimers:
             return tracked
         if tracked is None or _phase(tracked.check) != _phase(check):
             self._start(key, check, now)
-        if tracked is None or _result(tracked.check) != _result(check):
+        if tracked is None or tracked.check.create_index != check.create_index:
             tracked = self._tracked[key] = _Tracked(check, check.output)
+        elif _result(tracked.check) != _result(check):
+            tracked.output, tracked.write_output_at = check.output, None
         tracked.check = check
         return tracked
 
@@ -130,7 +150,11 @@ class VirtualTimers:
         if check.status is not HealthStatus.CRITICAL:
             self.queue.set(key, now + definition.ttl_s * TTL_FACTOR)
         elif check.service_id and definition.deregister_critical_service_after_s > 0:
-            self.queue.set(key, now + definition.deregister_critical_service_after_s)
+            # As at an agent, a new check first has one TTL for its first heartbeat.
+            left_s = definition.deregister_critical_service_after_s + (definition.ttl_s if check.create_index == check.modify_index else 0)
+            if self._unscanned is not None and check.status_since_ns:  # the time before this leader's timers started counts too
+                left_s -= max(0, self._date_ns() - check.status_since_ns) / 1e9
+            self.queue.set(key, now + max(0, left_s))
         else:
             self.queue.discard(key)
 

@@ -23,7 +23,7 @@ from rostra.common.model.authors import Author
 from rostra.errors import BadRequest, Busy, RostraError
 
 WHOLE_NODE: Final = "\0"
-"""Held while a node is removed. No ID can contain this character."""
+"""Held while a node is changed or removed. No ID can contain this character."""
 
 
 class _Pending(Struct):

@@ -2,6 +2,7 @@
 
 ``servicer``        SnapshotService
 ``backup``          a backup file from the state, and the parts of a restore from the records of one; pure
+``virtual_records`` keeps a restore from reviving agentless instances and sessions
 ``restore_upload``  checks an uploaded backup file and proposes its parts
 ``jump``            raises the indexes above those of the cluster that saved the file
 ``revival``         finds the policies and rules that the caller of a restore has named; pure

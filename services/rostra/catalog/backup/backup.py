@@ -15,6 +15,7 @@ from typing import Final
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from rostra.catalog.backup.virtual_records import VirtualRecords
 from rostra.catalog.core.frames import RecordCapture, needs_level_2, pieces
 from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS
 from rostra.catalog.core.state import CatalogState
@@ -23,7 +24,7 @@ from rostra.common.backup.consul_keys import KeyRun
 from rostra.common.backup.consul_state import write_state
 from rostra.common.backup.frames import LENGTH, FrameReader, decode_frame, encode_frame, encode_keys, from_batch, to_batch, to_frame
 from rostra.common.backup.reader import SnapshotReader, Tally
-from rostra.common.backup.records import DeletedKey, PlacedService, Record
+from rostra.common.backup.records import DeletedKey, Record
 from rostra.common.model.access import AccessRecord
 from rostra.common.model.access_rules import level_of_record
 from rostra.common.model.admission import Heritage
@@ -32,7 +33,7 @@ from rostra.common.model.commands import level_of_fields
 from rostra.common.model.keys import SMALL_VALUE_BYTES, KeyValue
 from rostra.common.model.links import ClusterLink
 from rostra.common.model.sessions import Session
-from rostra.common.model.virtual_nodes import VIRTUAL_LEVEL, is_virtual
+from rostra.common.model.virtual_nodes import VIRTUAL_LEVEL
 from rostra.v1 import command_pb2
 from rostra.version import VERSION
 
@@ -121,6 +122,7 @@ class PartMaker:
         self.sessions: list[Session] = []
         self.access: list[AccessRecord] = []
         self.links: list[ClusterLink] = []
+        self.virtual = VirtualRecords()
         self._reader = reader
         self._restore_id = restore_id
         self._unbatched_cluster = unbatched_cluster
@@ -136,7 +138,6 @@ class PartMaker:
         self._level = 1
         self._nodes: dict[str, Node] = {}
         """The nodes whose coordinate is stored if it comes."""
-        self._virtual_nodes: set[str] = set()
 
     def add(self, record: Record | KeyRun) -> Sequence[bytes]:
         """The frames of each part that is complete. Pass them through ``packed``."""
@@ -158,9 +159,19 @@ class PartMaker:
         self._end_batch()
         return [*self._complete, b"".join(self._held)]
 
+    def further(self, records: Iterator[Record]) -> Iterator[bytes]:
+        """Yields the frames of the parts for records that are not in the file. Call it after ``rest``."""
+        self._complete, self._held, self._size, self._weight = [], [], 0, 0
+        for record in records:
+            self._hold(to_frame(record))
+            if self._complete:
+                yield self._complete.pop()
+        if self._held:
+            yield b"".join(self._held)
+
     def first_part(self, applied_index: int) -> RestorePart:
         """What all parts have in common, once the whole file is read. ``applied_index`` is the index of this cluster's log."""
-        level = self._level
+        level = max(self._level, VIRTUAL_LEVEL if self.virtual.has_instances else 1)
         part = RestorePart(self._restore_id, 0, b"", False, has_coordinates=level >= 2, needs_level_3=level >= 3, needs_level_4=level >= 4)
         part = replace(part, has_key_batches=self._has_batches, needs_level_5=level >= 5, needs_level_6=level >= 6)
         part = replace(part, keeps_virtual=level >= VIRTUAL_LEVEL)  # also gives level 7 to a restore with links
@@ -197,10 +208,6 @@ class PartMaker:
                 record = replace(node, coordinate=record.coordinate)
             case Node():
                 self._nodes[record.name.lower()] = record
-                if is_virtual(record):
-                    self._virtual_nodes.add(record.name)
-            case PlacedService() if record.node.lower() in self._virtual_nodes:
-                self._level = max(self._level, VIRTUAL_LEVEL)
             case Check() if is_from_consul and record.check_id == SERF_HEALTH:
                 self._nodes.pop(record.node.lower(), None)  # gossip measures the coordinate of a member
             case Session() if is_from_consul:
@@ -209,6 +216,7 @@ class PartMaker:
                 self.links.append(record)
             case _:
                 pass
+        self.virtual.add(record)
         frame = self._reader.frame_of(record)
         if isinstance(record, AccessRecord):
             self.access.append(record)

@@ -118,6 +118,7 @@ async def restore(
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})
         # A backup of this cluster is ahead of it after older storage was put back.
         is_other_log = reader.meta.cluster != own_cluster or reader.meta.index > state().applied_index
+        is_recovery = _is_recovery(reader.meta, origin, own_cluster, state())
         jump_warnings: list[str] = []
         if is_other_log:
             jump_warnings = await jump_over(reader.meta.saved, state().applied_index, partial(_propose_jump, propose), jump, time.time())
@@ -132,12 +133,15 @@ async def restore(
             done += LENGTH.size + len(frames)
             before = state().store.access
             part = replace(first, number=number, frames=frames)
-            is_last = done == spool.size and not is_guarded and not state().store.virtual.instances
+            is_last = done == spool.size and not (is_guarded or state().store.virtual.instances or maker.virtual)
             index = await (_finish(propose, part, ancestors, raises_lock_indexes) if is_last else _propose(propose, part))
             number += 1
     if not is_last:
         if admitting is not None and is_guarded:
             await admitting.has_secrets()
+        for frames in maker.further(maker.virtual.corrections(state().store, state().date_ns, is_recovery=is_recovery)):
+            await _propose(propose, replace(first, number=number, frames=packed(frames)))
+            number += 1
         part = await _copy_virtual(propose, replace(first, number=number, frames=packed(b"")), state)
         before = state().store.access
         index = await _finish(propose, replace(part, terms=terms if is_guarded else None), ancestors, raises_lock_indexes)
@@ -150,7 +154,18 @@ async def restore(
         await trust.compare(maker.access, before, state().store.access)
     restored = await _report(index, reader, maker, first, state(), trust)
     restored = replace(restored, warnings=(*restored.warnings, *jump_warnings, *link_warnings(maker.links, before, state().store.access)))
+    restored = replace(restored, warnings=(*restored.warnings, *maker.virtual.warnings(state().store)))
     yield replace(restored, revived=tuple(" ".join(identify(each)) for each in revived))
+
+
+def _is_recovery(meta: Meta, origin: Origin | None, own_cluster: str, state: CatalogState) -> bool:
+    """Whether the file knows more about running applications than this cluster does. Only admission tells a lost cluster from an
+    unrelated one. ``own_cluster`` is empty for ``-init-from``."""
+    if not own_cluster:
+        return True
+    if meta.cluster == own_cluster:
+        return meta.index > state.applied_index
+    return meta.cluster not in state.ancestors if origin is None else origin is Origin.LOST
 
 
 def _with_fallback(propose: Callable[[RestorePart], Awaitable[int]], *, tries_batches: bool) -> Callable[[RestorePart], Awaitable[int]]:

@@ -7,4 +7,5 @@
 ``missing_nodes``     has gossip look for the nodes that it does not show alive; ``absences`` says when they count as failed, pure
 ``server_links``      checks that a separate catalog reaches the consensus of each server
 ``autopilot``         keeps the Raft members equal to the servers in gossip; with ``server_health``
+``presence``          which replicas are connected; pure
 """

@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
+from rostra.catalog.admission.heartbeats import Heartbeats
+from rostra.catalog.agentless.settings import AgentlessSettings
 from rostra.catalog.console.change_lists import ChangeList, has_keys
 from rostra.catalog.console.finder import Finder
 from rostra.catalog.console.history import ServiceHistory
@@ -66,10 +68,13 @@ MAX_TAGS: Final = 100
 class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     """Serves ConsoleService. ``members`` returns the members of the LAN pool by name, for the versions of their agents."""
 
-    def __init__(self, parts: CatalogParts, members: Callable[[], Mapping[str, Member]]) -> None:
+    def __init__(
+        self, parts: CatalogParts, members: Callable[[], Mapping[str, Member]], heartbeats: Heartbeats, limits: AgentlessSettings
+    ) -> None:
         super().__init__(parts)
         self._kept = KeptRows(lambda: self._state, members)
-        self.unrun = UnrunChecks(lambda: self._state.store)
+        self._heartbeats = heartbeats
+        self.unrun = UnrunChecks(lambda: self._state.store, limits, heartbeats.survey)
 
     def sweep(self, now: float) -> None:
         """Frees what nobody has asked for in the last minutes."""
@@ -144,7 +149,9 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
             tags.update(row.tags)
             selection.add(row)
         rows, selected = await _messages(selection.result(), partial(instance_to_proto, assignments=assignments))
+        is_agentless = bool(rows and service_id) and node in store.virtual.nodes
         return console_pb2.ListInstancesResponse(
+            gateways=(await self._heartbeats.survey()).gateways if is_agentless else common_pb2.GATEWAY_PRESENCE_UNSPECIFIED,
             summary=summary_to_proto(selected, meta, now_ms()),
             rows=rows,
             tags=tags_to_proto(tags, MAX_TAGS),
@@ -187,7 +194,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     @in_any_datacenter(ConsoleServiceStub)
     async def CountUnrunChecks(self, request: console_pb2.CountUnrunChecksRequest, context: Any) -> console_pb2.CountUnrunChecksResponse:
         meta, caller = await self._read(request.header, request.read, HEALTH)
-        answer = await self.unrun.count(caller)
+        answer = await self.unrun.count(caller, with_replicas=caller.permissions.allows(Resource.OPERATOR, Level.READ))
         answer.meta.CopyFrom(meta)
         return answer
 

@@ -13,7 +13,7 @@ from rostra.common.access.caller import Caller
 from rostra.common.model.catalog import SERF_HEALTH, Check, Node
 from rostra.common.model.check_kinds import CHECK_KINDS, NO_DEFINITION
 from rostra.common.model.runners import NOT_RUN, RUN_KINDS, RUNNER_SERVICE, Groups, group_of, is_marked_external, passing_runners, runner_of
-from rostra.common.model.virtual_nodes import NO_RUNNER, is_virtual
+from rostra.common.model.virtual_nodes import LOOPBACK, NO_RUNNER, is_virtual
 
 MAX_REASON: Final = 300
 
@@ -57,6 +57,8 @@ class Assignments:
             return "its node belongs to a program"
         if not is_marked_external(node):
             return "its node lacks the metadata external-node=true"
+        if _refusal(check) == LOOPBACK:  # a runner would not help
+            return LOOPBACK
         if not self._groups.get(group := group_of(node)):
             if is_virtual(node) and not group:
                 return NO_RUNNER.removeprefix(NOT_RUN)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from typing import Any
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of
-from rostra.cli.output import print_line
+from rostra.cli.output import complain, print_line
 from rostra.errors import BadRequest
 
 
@@ -19,6 +20,7 @@ def run_deregister(arguments: Sequence[str]) -> None:
     )
     add_server_flags(parser)
     parser.value("id", "The service's ID.", metavar="id")
+    parser.value("node", "Remove the service from this node in the catalog. For nodes without a running agent.", metavar="name")
     options = parser.parse(arguments)
     if bool(options.id) == bool(options.arguments):
         wanted = "files or -id, not both" if options.id else "at least one file, or -id"
@@ -30,8 +32,32 @@ def run_deregister(arguments: Sequence[str]) -> None:
         ids = [service.get("ID") or service["Name"] for service in read_services(options.arguments)]
     api = Api(options)
     for service_id in ids:
-        api.put(path_of("agent", "service", "deregister", service_id), f'deregistering service "{service_id}"')
-        print_line(f"Deregistered service: {service_id}")
+        doing = f'deregistering service "{service_id}"'
+        if reason := _from_catalog(api, options.node, service_id, doing) if options.node else _from_agent(api, service_id, doing):
+            complain(f"Nothing was deregistered: {reason}")
+        else:
+            print_line(f"Deregistered service: {service_id}")
+
+
+def _from_agent(api: Api, service_id: str, doing: str) -> str:
+    """Returns why nothing was removed, or an empty string."""
+    answer = api.ask("PUT", path_of("agent", "service", "deregister", service_id), doing, body=b"")
+    if "x-rostra-not-registered" not in answer.headers:
+        return ""
+    return f'"{service_id}" is not registered on this node. Find its node with rostra explain SERVICE, and add -node NODE'
+
+
+def _from_catalog(api: Api, node: str, service_id: str, doing: str) -> str:
+    """Returns why nothing was removed, or an empty string."""
+    found = json.loads(api.ask("GET", path_of("catalog", "node", node), doing).body)
+    if not found or service_id.lower() not in map(str.lower, found["Services"]):
+        return f'the node "{node}" has no service "{service_id}" that this token can read'
+    name = found["Node"]["Node"]
+    checks = api.get(path_of("health", "node", name), doing, list)
+    api.put("/v1/catalog/deregister", doing, body={"Node": name, "ServiceID": service_id})
+    if any((check["CheckID"], check["Status"]) == ("serfHealth", "passing") for check in checks):
+        complain(f"Warning: the agent of {name} registers the service again. To prevent that, run this command there, without -node")
+    return ""
 
 
 def run_register(arguments: Sequence[str]) -> None:

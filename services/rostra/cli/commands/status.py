@@ -158,15 +158,17 @@ def _with_both_labels(rows: Sequence[Sequence[str]], renamed: Sequence[tuple[str
 
 
 def _show_replicas(replicas: Sequence[Mapping[str, Any]], now_ms: int) -> None:
-    rows = [("Replica", "State", "Last report", "Address")]
-    failed_first = sorted(replicas, key=lambda each: each["state"] == "reporting")
+    rows = [("Replica", "State", "Last report", "Address", "Version")]
+    failed_first = sorted(replicas, key=lambda each: (each["state"] == "reporting", each.get("version", "")))
     for each in failed_first[:MOST_REPLICAS]:
         age_s = max(0, now_ms - each["reported_ms"]) // 1000
-        rows.append((each["name"], each["state"], f"{age_s} s ago" if age_s < 120 else f"{age_s // 60} min ago", each["address"]))
+        age = f"{age_s} s ago" if age_s < 120 else f"{age_s // 60} min ago"
+        rows.append((each["name"], each["state"], age, each["address"], each.get("version") or "unknown"))
     print_text("\n")
-    print_table(rows)
+    has_versions = "version" in replicas[0]  # an agent before version 0.8 sends none
+    print_table(rows if has_versions else [row[:-1] for row in rows])
     if len(replicas) > MOST_REPLICAS:
-        print_text(f"rostra node list shows all {len(replicas):,}.\n")
+        print_text(f"rostra {'status -format=json' if has_versions else 'node list'} shows all {len(replicas):,}.\n")
 
 
 def _services(processes: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:

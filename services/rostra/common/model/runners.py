@@ -19,6 +19,7 @@ RUN_KINDS: Final = ("http", "tcp", "udp", "grpc", "h2ping")
 """The kinds of checks that runners run, as fields of ``CheckDefinition``."""
 NOT_RUN: Final = "Not run: "
 """Begins the output of a check that its runner refuses. The reason follows."""
+NOT_ALLOWED: Final = "external_checks.allow does not permit "
 
 Groups = dict[str, list[str]]
 """The node names of the passing runners, by group. The empty name is for the runners without a group."""

@@ -6,6 +6,8 @@ import enum
 
 from msgspec import Struct
 
+from rostra.common.durations import parse_duration
+
 
 class SessionBehavior(enum.Enum):
     """What happens to the locked keys when a session ends. The value is Consul's word."""
@@ -44,3 +46,10 @@ class DestroySession(Struct, frozen=True):
     """Ends a session. An unknown one is ignored."""
 
     id: str
+
+
+def has_ttl(session: Session) -> bool:
+    try:
+        return parse_duration(session.ttl or "0") > 0
+    except ValueError:  # a backup can contain any text
+        return False

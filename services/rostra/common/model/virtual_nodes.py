@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Mapping
 from ipaddress import IPv6Address, ip_address
 from types import MappingProxyType
 from typing import Final
 
-from rostra.common.model.catalog import EXTERNAL_NODE, Node
+from msgspec.structs import replace
+
+from rostra.common.model.catalog import EXTERNAL_NODE, SERVICE_MAINTENANCE, Check, Node
 from rostra.common.model.runners import NOT_RUN
 
 VIRTUAL_PREFIX: Final = "agentless"
@@ -18,8 +21,19 @@ VIRTUAL_KEY: Final = "rostra-agentless"
 VIRTUAL_META: Final[Mapping[str, str]] = MappingProxyType({**EXTERNAL_NODE, VIRTUAL_KEY: "true"})
 VIRTUAL_LEVEL: Final = 7
 """The command level of a service on a virtual node. An older leader has no TTL timers."""
-NO_RUNNER: Final = f"{NOT_RUN}there is no passing runner; set external_checks.enabled and external_checks.allow on the servers"
+NO_RUNNER: Final = (
+    f"{NOT_RUN}there is no passing runner; set external_checks.enabled and external_checks.allow on the servers, "
+    "and with ACLs also external_checks.token"
+)
 """The output of an active check that was registered while nothing could run it."""
+LOOPBACK: Final = "its target is a loopback address, but the runner is on another host; use the application's network address"
+UNCONFIRMED: Final = (
+    "Restored from a backup, and not yet confirmed by a heartbeat or a registration. To confirm it, disable maintenance mode."
+)
+"""The reason of the maintenance mode that a restore sets. Catalogs and backups store this text, so it must not change."""
+REPORT_S: Final = 5.0
+"""A replica reports to the leader this often."""
+_ID_NAMESPACE: Final = uuid.UUID("6f1d3c52-8a47-4b0e-9c35-d2e7a1b84f60")
 
 
 def has_virtual_name(name: str) -> bool:
@@ -29,6 +43,26 @@ def has_virtual_name(name: str) -> bool:
 
 def is_virtual(node: Node | None) -> bool:
     return node is not None and VIRTUAL_KEY in node.meta and has_virtual_name(node.name)
+
+
+def is_unconfirmed(check: Check) -> bool:
+    return check.notes == UNCONFIRMED and check.check_id.startswith(SERVICE_MAINTENANCE)
+
+
+def is_loopback(host: str) -> bool:
+    """Whether a connection to this name or address stays on the machine that opens it."""
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return host.lower().rstrip(".").rpartition(".")[2] == "localhost"
+    if isinstance(address, IPv6Address):
+        address = address.ipv4_mapped or address
+    return address.is_loopback or address.is_unspecified
+
+
+def with_id(node: Node) -> Node:
+    """Returns a virtual node with the ID that belongs to its name. Traefik, for one, tells instances apart by their node's ID."""
+    return replace(node, id=str(uuid.uuid5(_ID_NAMESPACE, node.name)))
 
 
 def virtual_node(client_address: str) -> Node:

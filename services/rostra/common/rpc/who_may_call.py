@@ -225,6 +225,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     "rostra.v1.AgentlessService": {
         "ChangeVirtualNode": Row(None, Token("service:write or session:write"), Token("service:write or session:write"), operation=WRITE),
         "SendHeartbeat": Row(None, Token("service:write"), Token("service:write")),
+        "ReportReplica": Row(None, _REPLICAS, _REPLICAS),
         "GetVirtualNode": Row(None, Token("service:read"), Token("service:read"), operation=READ),
     },
     "rostra.v1.MaintenanceService": {

@@ -18,6 +18,8 @@ from msgspec import Struct, field
 from rostra.common.client_tls import OwnTls, accept_old_services, client_context
 from rostra.common.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
+from rostra.common.model.runners import NOT_ALLOWED
+from rostra.common.model.virtual_nodes import LOOPBACK, is_loopback
 from rostra.connecting.rules import in_order
 from rostra.connecting.streams import Streams, race
 
@@ -54,6 +56,8 @@ class Dialer(Struct):
     """Refuses old ciphers, versions and keys, as rostra's own connections do. For connections that carry data of the cluster."""
     permits: Callable[[str], bool] | None = None
     """Judges the IP address of each connection, for checks of external nodes. None: all are permitted."""
+    is_for_other_host: bool = False
+    """Refuses loopback addresses, because the check's author means those of another host."""
     _lookups: dict[str, asyncio.Future[list[str]]] = field(default_factory=dict)
     _contexts: dict[tuple[Tls, bool], ssl.SSLContext] = field(default_factory=dict)
     _loading: asyncio.Lock = field(default_factory=asyncio.Lock)
@@ -66,11 +70,13 @@ class Dialer(Struct):
     async def addresses(self, host: str) -> list[str]:
         """Returns the permitted IP addresses of ``host``, which may itself be one. Raises ``DialError`` or ``NotPermitted``."""
         found = await self._resolve(host)
+        if self.is_for_other_host and not (found := [each for each in found if not is_loopback(each)]):
+            raise NotPermitted(LOOPBACK)
         if self.permits is None:
             return found
         if permitted := list(filter(self.permits, found)):
             return permitted
-        raise NotPermitted(f"external_checks.allow does not permit {', '.join(sorted(found))}")
+        raise NotPermitted(NOT_ALLOWED + ", ".join(sorted(found)))
 
     async def _resolve(self, host: str) -> list[str]:
         try:
@@ -181,6 +187,19 @@ class Dialer(Struct):
         except RuntimeError:
             raise DialError(f"dial tcp: lookup {host}: the system allows the agent no further thread") from None
         return await answer
+
+
+def is_this_host(host: str) -> bool:
+    """Whether this is a loopback name, or an IP address of this machine. Sends no packet."""
+    if is_loopback(host):
+        return True
+    try:
+        address = ipaddress.ip_address(host)
+        with socket.socket(socket.AF_INET6 if address.version == 6 else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.connect((host, 9))
+            return ipaddress.ip_address(probe.getsockname()[0]) == address
+    except (OSError, ValueError):
+        return False
 
 
 def _context_key(tls: Tls, checks_name: bool) -> tuple[Tls, bool]:

@@ -54,6 +54,8 @@ class Tracked(Struct, eq=False):
     """Why the catalog has refused the last write."""
     critical_since: float | None = None
     """Since when the catalog has had the check as critical, on the runner's clock. None: it is not critical, or no server was asked."""
+    kept_until: float = -math.inf
+    """No removal is tried before this time."""
 
     @property
     def wanted(self) -> Check:
@@ -74,7 +76,7 @@ class Tracked(Struct, eq=False):
     def may_remove_service(self, now: float) -> bool:
         """Whether ``DeregisterCriticalServiceAfter`` may have passed. This runner must have seen the check fail."""
         after_s = self.stored.definition.deregister_critical_service_after_s
-        if not (after_s and self.stored.service_id and self.stored.status is HealthStatus.CRITICAL):
+        if not (after_s and self.stored.service_id and self.stored.status is HealthStatus.CRITICAL) or now < self.kept_until:
             return False
         return self.counts.failures > 0 and (self.critical_since is None or self.critical_since + after_s <= now)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final
@@ -16,19 +17,20 @@ from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, 
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.runners import NOT_RUN, RUNNER_CHECK, RUNNER_CHECK_NAME, RUNNER_SERVICE, RUNNERS
 from rostra.common.model.topics import NODES, Topic, TopicKind, node_key
+from rostra.common.model.virtual_nodes import is_virtual
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.time_slices import in_slices
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError, UnknownToken
-from rostra.local.checks.dialing import Dialer
+from rostra.local.checks.dialing import Dialer, is_this_host
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE
 from rostra.local.external.core import ExternalState
 from rostra.local.external.hurry import HurriedSchedule
 from rostra.local.external.reporter import Reporter
 from rostra.local.external.rules import AllowList, asks_for_runner
-from rostra.local.external.share import Share
+from rostra.local.external.share import ChangedNodes, Share
 from rostra.local.runs import CheckRuns
 from rostra.local.sources.feed import Group, Receiver, printable, stated_check
 from rostra.v1.console_pb2 import ListInstancesRequest, Window
@@ -85,7 +87,10 @@ class ExternalDriver:
         self._watches: dict[str, asyncio.Task[None]] = {}
         self._of_program: dict[str, tuple[int, bool]] = {}
         """By node: its modify index, and whether a program's session owned it then."""
-        self._nodes_left_out = 0
+        self._nodes_left_out: OrderedDict[str, None] = OrderedDict()
+        self._changed_nodes = ChangedNodes()
+        self._hosts: dict[str, dict[str, str]] = {}
+        """By virtual node and lowercase service ID: the host of an instance."""
         self._is_token_unknown = False
         self._are_runners_hidden = False
 
@@ -130,15 +135,22 @@ class ExternalDriver:
         before, share = self._share, self._share_by(runners)
         self._is_token_unknown = False
         self._are_runners_hidden = runners.hides and not share.is_listed
-        own = [node_key(each.name) async for each in in_slices(nodes.values()) if isinstance(each, Node) and share.has(each)]
-        self._nodes_left_out = len(own[MAX_NODES:])
+        changed = self._changed_nodes.take(nodes)
+        if changed is None or (share.groups, share.gossip_index) != (before.groups, before.gossip_index):
+            changed = {*self._watches, *self._nodes_left_out, *(entry.key for entry in nodes.entries())}
         # A runner that gossip has failed was probably cut off from its nodes too. Its results from that time say nothing about them.
-        kept = set(own[:MAX_NODES]) if share.gossip_index == before.gossip_index else set()
-        async for node in in_slices(list(self._watches.keys() - kept)):
-            self._drop(node)
-        async for node in in_slices(own[:MAX_NODES]):
-            if node not in self._watches:
-                self._watches[node] = group.create_task(self._watch_node(node), name="external: node")
+        was_failed = share.gossip_index != before.gossip_index
+        async for node in in_slices(sorted(changed)):
+            entry = nodes.get(node)
+            is_own = entry is not None and isinstance(entry.value, Node) and share.has(entry.value)
+            self._nodes_left_out.pop(node, None)
+            if node in self._watches and (was_failed or not is_own):
+                self._drop(node)
+            if is_own and node not in self._watches:
+                self._nodes_left_out[node] = None
+        async for _ in in_slices(range(min(len(self._nodes_left_out), MAX_NODES - len(self._watches)))):
+            node = self._nodes_left_out.popitem(last=False)[0]
+            self._watches[node] = group.create_task(self._watch_node(node), name="external: node")
         if share.groups != before.groups:
             log.info("runners changed", extra={"passing": len(share.groups[self._settings.group]), "nodes": len(self._watches)})
         self._share = share
@@ -165,11 +177,14 @@ class ExternalDriver:
         node = next((each for each in values if isinstance(each, Node)), None)
         checks = [each for each in values if isinstance(each, Check)]
         is_wanted = any(asks_for_runner(each.definition) for each in checks) and all(each.check_id != SERF_HEALTH for each in checks)
+        self._hosts.pop(name, None)
+        if node is not None and is_wanted and is_virtual(node):
+            self._hosts[name] = {each.id.lower(): node.address or each.address for each in values if isinstance(each, Service)}
         self._set_checks(name, checks if node is not None and is_wanted and not await self._is_of_program(name, node) else ())
 
     async def _is_of_program(self, name: str, node: Node) -> bool:
         """Asks a server, because the token need not read sessions. The node of a program always has an ID."""
-        if not node.id:
+        if not node.id or is_virtual(node):
             return False
         if name not in self._of_program or self._of_program[name][0] != node.modify_index:
             answer = await self._servers.list_instances(ListInstancesRequest(node=name, window=Window(limit=1)))
@@ -178,19 +193,26 @@ class ExternalDriver:
 
     def _set_checks(self, node: str, checks: Sequence[Check]) -> None:
         for key, check in self.state.set_node(node, checks, _now()):
-            self._runs.follow(key, check, CHECK_OUTPUT_MAX_SIZE)
+            self._runs.follow(key, check, CHECK_OUTPUT_MAX_SIZE, is_for_other_host=check is not None and self._is_for_other_host(check))
             if check is not None:  # its last run at another runner may be a whole interval ago
                 self._schedule.hurry(key, _now(), is_urgent=not check.output or check.output.startswith(NOT_RUN))
         while self.state.overwritten:
             self._schedule.hurry(self.state.overwritten.pop(), _now(), is_urgent=True)
             self._runs.wake()
 
+    def _is_for_other_host(self, check: Check) -> bool:
+        """An application means its own loopback. The operator who registers an external node can only mean the runner's."""
+        host = self._hosts.get(node_key(check.node), {}).get(check.service_id.lower())
+        return host is not None and not is_this_host(host)
+
     def _drop(self, node: str) -> None:
         self._watches.pop(node).cancel()
         self._of_program.pop(node, None)
+        self._hosts.pop(node, None)
         self._set_checks(node, ())
 
     def _drop_all(self) -> None:
+        self._changed_nodes.reset()
         for node in list(self._watches):
             self._drop(node)
 
@@ -215,7 +237,7 @@ class ExternalDriver:
         _CHECKS.labels("refused").set(not_run - left_out)
         _CHECKS.labels("left_out").set(left_out)
         if left_out or self._nodes_left_out:
-            troubles.report("runner_full", f"Checks left out: {left_out:,}. Nodes left out: {self._nodes_left_out:,}.")
+            troubles.report("runner_full", f"Checks left out: {left_out:,}. Nodes left out: {len(self._nodes_left_out):,}.")
         else:
             troubles.clear("runner_full")
         if self._is_token_unknown:

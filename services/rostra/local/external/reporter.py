@@ -16,11 +16,13 @@ from prometheus_client import Counter
 
 from rostra.common.model.catalog import Check, Service
 from rostra.common.model.keys import CatalogVerb, CheckOperation, Operation, ServiceOperation, Transaction
+from rostra.common.model.virtual_nodes import REPORT_S
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Conflict, PermissionDenied, RostraError
 from rostra.local.external.core import ExternalState, Tracked
-from rostra.v1.console_pb2 import ListInstancesRequest
+from rostra.v1.common_pb2 import GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN
+from rostra.v1.console_pb2 import ListInstancesRequest, ListInstancesResponse
 from rostra.views.reader import Writer
 
 log = logging.getLogger("rostra.local")
@@ -105,22 +107,19 @@ class Reporter:
         if (tracked := self._state.checks.get(key)) is None:
             return
         clock, check = asyncio.get_running_loop().time, tracked.stored
-        age_s = await self._status_age_s(check)
+        with acting_for(self._token()):
+            answer = await self._servers.list_instances(ListInstancesRequest(node=check.node, id=check.service_id))
+        if answer.gateways in (GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN):  # a restarted application could not register
+            tracked.kept_until = clock() + REPORT_S
+            return
         await self._confirm_share()
         if self._state.checks.get(key) is not tracked or tracked.stored is not check:
             return
         if tracked.critical_since is None:
-            tracked.critical_since = clock() - age_s
+            tracked.critical_since = clock() - _status_age_s(answer, check)
         removal = ServiceOperation(CatalogVerb.DELETE, check.node, Service(check.service_id, check.service_name))
         if tracked.may_remove_service(clock()) and await self._write(tracked, check, removal):
             log.info("critical external service removed", extra={"node": check.node, "service": check.service_id})
-
-    async def _status_age_s(self, check: Check) -> float:
-        """Asks a server how long the check has had its status; 0: unknown. Views lack that time, and this machine's clock may be wrong."""
-        with acting_for(self._token()):
-            answer = await self._servers.list_instances(ListInstancesRequest(node=check.node, id=check.service_id))
-        since_ms = next((each.since_ms for row in answer.rows for each in row.checks if each.id == check.check_id), 0)
-        return max(0.0, (answer.summary.now_ms - since_ms) / 1000) if since_ms else 0.0
 
     async def _write(self, tracked: Tracked, check: Check, *more: Operation) -> bool:
         """Returns whether the catalog has applied the transaction."""
@@ -140,3 +139,9 @@ class Reporter:
         if tracked.stored.modify_index == check.modify_index:
             tracked.retry_at = asyncio.get_running_loop().time() + pause_s
         return result == "written"
+
+
+def _status_age_s(answer: ListInstancesResponse, check: Check) -> float:
+    """Returns how long the check has had its status; 0: unknown. Views lack that time, and this machine's clock may be wrong."""
+    since_ms = next((each.since_ms for row in answer.rows for each in row.checks if each.id == check.check_id), 0)
+    return max(0.0, (answer.summary.now_ms - since_ms) / 1000) if since_ms else 0.0

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from rostra.common.model.catalog import SERF_HEALTH, Node, ServiceInstance
 from rostra.common.model.runners import Groups, is_marked_external, is_runner, passing_runners, runner_of
+from rostra.views.view import View
 
 
 class Share:
@@ -23,3 +24,26 @@ class Share:
 
     def has(self, node: Node) -> bool:
         return is_marked_external(node) and runner_of(node, self.groups).lower() == self._name
+
+
+class ChangedNodes:
+    """Collects the changes of the node list, so that a new node does not cost a scan of all others."""
+
+    def __init__(self) -> None:
+        self._loads: int | None = None
+        self._keys: set[str] = set()
+        self._stop_listening: Callable[[], None] = lambda: None
+
+    def take(self, nodes: View) -> set[str] | None:
+        """Returns the keys that have changed since the last call, or None if any may have."""
+        keys, self._keys = self._keys, set()
+        if nodes.loads == self._loads and nodes.history:
+            return keys
+        self.reset()
+        self._loads = nodes.loads
+        self._stop_listening = nodes.listen(lambda: self._keys.update(entry.key for entry in nodes.delta))
+        return None
+
+    def reset(self) -> None:
+        self._stop_listening()
+        self._loads = None

@@ -82,6 +82,7 @@ OPEN_WITHOUT_TLS: Final = {
         "GossipService/",
         "ProcessService/",
         "CatalogStreamService/CheckMembers",
+        "AgentlessService/ReportReplica",
         "CatalogStreamService/TrackReplicas",
     )
 }
@@ -96,6 +97,7 @@ OPEN_TO_AGENTS: Final = {
         "GossipService/WatchUserEvents",
         "GossipService/ListCoordinates",
         "CatalogStreamService/CheckMembers",
+        "AgentlessService/ReportReplica",
     ),
     SERVER_PORT: (
         "RoleService/ListRoles",
@@ -103,6 +105,7 @@ OPEN_TO_AGENTS: Final = {
         "GossipService/WatchMembers",
         "GossipService/ListCoordinates",
         "CatalogStreamService/CheckMembers",
+        "AgentlessService/ReportReplica",
     ),
 }
 """Any certificate of the authority may read what gossip tells every member: a gateway on another machine has a client's certificate."""

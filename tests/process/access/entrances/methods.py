@@ -170,6 +170,7 @@ def _of_the_catalog() -> Iterator[Sample]:
     yield sample("CatalogStreamService/ListTopic", {"topic": {"kind": "TOPIC_KIND_CHECKS", "name": "any"}})
     yield sample("CatalogStreamService/CheckMembers")
     yield sample("CatalogStreamService/TrackReplicas")
+    yield sample("AgentlessService/ReportReplica", {"replica": {"name": "replica"}})
     yield sample("BatchService/Carry", has_no_record=True)
     yield sample("BatchService/FetchRest", {"ticket": bytes(16)}, has_no_record=True)
     yield _watch()

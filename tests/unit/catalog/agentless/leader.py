@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
+from unittest.mock import patch
 
+from rostra.agent.replica.reports import Reports
 from rostra.catalog.agentless.settings import AgentlessSettings
+from rostra.catalog.backup.backup import Backup
+from rostra.catalog.backup.restore_upload import restore
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.store.store import Store
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.v1.common_pb2 import ConnectedReplica
 from tests.support.virtual_time import never_stand_still
 
 from ..conftest import World, stop
@@ -40,6 +47,27 @@ class Leader(World):
     async def beat(self, service_id: str, status: str = "PASSING", output: str = "", client: str = "") -> None:
         await self.call("update_ttl", client, check_id=f"service:{service_id}", status=f"HEALTH_STATUS_{status}", output=output)
 
+    def start_replica(self, *, is_gateway: bool = True) -> None:
+        report = ConnectedReplica(name="replica", version="0.8.0", is_gateway=is_gateway)
+        self.replica = asyncio.create_task(Reports(report, AgentlessClient(self.channel), str).run())
+
+    async def elect(self) -> None:
+        self.consensus.lead(self.consensus.term + 1, here=True)
+        await self.until(lambda: self.role.session_expiry._term == self.consensus.term)
+
+    def backup(self, cluster: str = "") -> bytes:
+        return b"".join(Backup(self.role.driver.state, cluster or self.role.driver.cluster_id, "dc1").file())
+
+    async def restore(self, file: bytes) -> Any:
+        async def chunks():
+            yield file
+
+        driver = self.role.driver
+        with patch.object(asyncio, "to_thread", on_disk):  # the clock would run ahead of a thread
+            return [step async for step in restore(chunks(), lambda: driver.state, self.role.writes.write, own_cluster=driver.cluster_id)][
+                -1
+            ]
+
     def statuses(self) -> list[str]:
         return [check.status.value for check in self.store.checks]
 
@@ -51,7 +79,12 @@ async def leading(access: AccessSettings | None = None, **settings: Any) -> Asyn
         never_stand_still()
     world = Leader(access)
     world.agentless = AgentlessSettings(**settings)
+    if access is None:
+        world.consensus.date_ns = lambda: round(asyncio.get_running_loop().time() * 1e9)
     world.start(InProcessChannel(world.handlers), hold_s=7.0)
+    if access is None:
+        world.role.agentless._timers._date_ns = world.consensus.date_ns
+    world.start_replica()
     try:
         await world.until(lambda: world.role.ready)
         world.consensus.lead(1, here=True)
@@ -59,4 +92,5 @@ async def leading(access: AccessSettings | None = None, **settings: Any) -> Asyn
         await world.until(lambda: access is None or MANAGEMENT_POLICY in world.store.access.policies)
         yield world
     finally:
+        world.replica.cancel()
         await stop(world.task)

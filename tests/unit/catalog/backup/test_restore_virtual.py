@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
-from rostra.catalog.backup.restore_upload import restore
+from rostra.catalog.backup.restore_upload import _is_recovery, restore
 from rostra.catalog.core import restore_virtual
+from rostra.catalog.core.restore_trust import Origin
 from rostra.catalog.core.snapshot import empty_state
 from rostra.common.model.catalog import Deregistration, HealthStatus, Registration
 from rostra.common.model.commands import encode_command
@@ -79,7 +81,7 @@ async def test_only_virtual_instances_require_the_new_level():
 
 
 async def test_a_session_survives_if_its_check_recovers_before_the_last_part():
-    book = book_with(instance("a"), session(node="agentless", service_checks=("a",)))
+    book = book_with(instance("a"), session(node="agentless", service_checks=("a",), ttl="60s"))
     file = file_of(book.state)
     book.ok(instance("a", status=HealthStatus.CRITICAL))
     await restored(book, file, lambda part: part.last and book.ok(instance("a")))
@@ -124,3 +126,21 @@ async def test_concurrent_changes_are_kept_also_by_a_server_that_restarts(seed, 
     await restored(book, file_of(Book().state), before_part)
     assert instances(book) == expected
     assert save(restarting.state) == save(book.state)
+
+
+@pytest.mark.parametrize(
+    ("cluster", "index", "origin", "own", "expected"),
+    [
+        pytest.param("own", 5, None, "own", False, id="own backup"),
+        pytest.param("own", 500, Origin.THIS, "own", True, id="storage rollback"),
+        pytest.param("other", 5, None, "own", True, id="open cluster"),
+        pytest.param("ancestor", 5, None, "own", False, id="long after a recovery"),
+        pytest.param("other", 5, Origin.LOST, "own", True, id="same CA"),
+        pytest.param("other", 5, Origin.OTHER, "own", False, id="staging"),
+        pytest.param("ancestor", 5, Origin.THIS, "", True, id="repeated -init-from"),
+    ],
+)
+def test_only_a_recovery_trusts_the_instances_of_the_file(cluster, index, origin, own, expected):
+    state = empty_state(100, 1, 0)
+    state.ancestors = ("ancestor",)
+    assert _is_recovery(SimpleNamespace(cluster=cluster, index=index), origin, own, state) is expected

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
+from rostra.catalog.agentless.settings import AgentlessSettings
 from rostra.catalog.console.unrun import UnrunChecks
 from rostra.catalog.core.assignments import Assignment, Assignments
 from rostra.common.access.caller import unrestricted
 from rostra.common.model.catalog import EXTERNAL_NODE, Registration, maintenance_check_id
 from rostra.common.model.check_kinds import CheckDefinition
 from rostra.common.model.virtual_nodes import virtual_node
+from rostra.v1.catalog_stream_pb2 import TrackReplicasResponse
 from rostra.v1.console_pb2 import AgentlessCounts
 
 from ..helpers import ID_1, ID_2, Book, check, registration, service, session
@@ -21,7 +25,9 @@ async def counted(*commands):
     book = Book()
     for command in commands:
         book.ok(command)
-    return await UnrunChecks(lambda: book.state.store).count(unrestricted())
+    return await UnrunChecks(lambda: book.state.store, AgentlessSettings(), AsyncMock(return_value=TrackReplicasResponse())).count(
+        unrestricted()
+    )
 
 
 async def test_active_checks_of_virtual_nodes_count_even_if_there_never_was_a_runner():

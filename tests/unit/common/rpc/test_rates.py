@@ -78,6 +78,7 @@ def test_each_method_of_the_catalog_counts_or_is_free_on_purpose() -> None:
     assert OPERATIONS.keys() <= paths
     assert {path.rpartition("/")[2] for path in paths - {*OPERATIONS, WRITE_STREAM}} == {
         "SendHeartbeat",
+        "ReportReplica",
         *("RenewSession", "RenewSessions", "RegisterProgram"),  # keep locks and registrations alive
         *("Watch", "GetBarrier", "ResolveAclToken", "ListDatacenters", "ListNodeCoordinates"),  # agents need them for DNS and their views
         *("WatchAclRecords", "GetAclReplication"),  # between datacenters

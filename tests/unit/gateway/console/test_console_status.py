@@ -1,6 +1,7 @@
 """The verdicts of ``rostra status``."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -11,6 +12,7 @@ from rostra.common.access.rules import Rule
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
+from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import Unavailable
 from rostra.gateway.console import lists, status, verdicts
@@ -231,6 +233,12 @@ async def test_what_cannot_be_asked_is_unknown_and_the_rest_is_shown(world):
     states = {verdict["subject"]: verdict["state"] for verdict in found["verdicts"]}
     assert (found["state"], states["servers"], states["certificates"], states["disk"]) == ("unknown", "passing", "unknown", "unknown")
     assert found["gossip_encrypted"] is None
+
+
+async def test_checks_that_no_server_has_counted_are_unknown(world):
+    with patch.object(ConsoleClient, "count_unrun_checks", side_effect=Unavailable("it is down")):
+        found = (await world.get("/v1/console/status")).json
+    assert {verdict["subject"]: verdict["state"] for verdict in found["verdicts"]}["external"] == "unknown"
 
 
 @in_virtual_time

@@ -8,6 +8,7 @@ import random
 from collections.abc import AsyncIterator, Callable, Sequence
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -24,6 +25,8 @@ from rostra.common.telemetry import troubles
 from rostra.errors import NoLeader
 from rostra.local.external.core import ExternalState
 from rostra.local.external.driver import ExternalDriver, RunnerSettings
+from rostra.local.external.share import Share
+from rostra.v1.common_pb2 import GATEWAY_PRESENCE_CONNECTED, GATEWAY_PRESENCE_MISSING
 from rostra.v1.console_pb2 import ListInstancesResponse
 from rostra.views.view import View
 from tests.support.virtual_time import in_virtual_time
@@ -38,6 +41,7 @@ class Servers:
 
     def __init__(self, *checks: Check) -> None:
         self.store, self.index, self.has_leader, self.age_ms = Store(), 0, True, 0
+        self.gateways = 0
         self.views = {topic: View(topic) for topic in (RUNNERS, NODES, DB)}
         self.set_gossip(PASSING)
         self.register(*checks)
@@ -66,7 +70,9 @@ class Servers:
             NODES: [node],
             DB: [node, *self.store.checks_on("db")],
         }.items():
-            self.views[topic].load("log", self.index, [Entry(str(number), 0, value) for number, value in enumerate(values)])
+            self.views[topic].load(
+                "log", self.index, [Entry(value.name if topic is NODES else str(number), 0, value) for number, value in enumerate(values)]
+            )
 
     async def read(self, topics: Sequence[Topic], consistency: object) -> Any:
         if not self.has_leader:
@@ -88,7 +94,9 @@ class Servers:
         return self.index
 
     async def list_instances(self, request: object) -> ListInstancesResponse:
-        return ListInstancesResponse(summary={"now_ms": 1 + self.age_ms}, rows=[{"checks": [{"id": "port", "since_ms": 1}]}])
+        return ListInstancesResponse(
+            gateways=self.gateways, summary={"now_ms": 1 + self.age_ms}, rows=[{"checks": [{"id": "port", "since_ms": 1}]}]
+        )
 
 
 @contextlib.asynccontextmanager
@@ -191,3 +199,31 @@ async def test_the_result_of_another_runner_is_disputed_once_in_an_interval() ->
             assert servers.statuses == [expected]
             servers.register(replace(PORT, output="it answers me"))
             servers.publish()
+
+
+@in_virtual_time
+async def test_nothing_is_removed_while_no_gateway_replica_is_connected() -> None:
+    servers = Servers(replace(PORT, definition=replace(PORT.definition, deregister_critical_service_after_s=60)))
+    servers.gateways, servers.age_ms = GATEWAY_PRESENCE_MISSING, 600_000
+    async with running(servers):
+        await asyncio.sleep(30)
+        assert servers.statuses == [CRITICAL]
+        servers.gateways = GATEWAY_PRESENCE_CONNECTED
+        await asyncio.sleep(10)
+        assert servers.statuses == []
+
+
+@in_virtual_time
+async def test_a_change_of_one_node_assigns_only_that_node() -> None:
+    servers = Servers(replace(PORT, definition=CheckDefinition(args=("refused",), interval_s=1)))
+    servers.has_leader, nodes = False, servers.views[NODES]
+    db = nodes.get("db")
+    nodes.apply(100, [Entry(f"n{number}", 0, Node(f"n{number}", "")) for number in range(50)])
+    async with running(servers) as state:
+        await asyncio.sleep(5)
+        with patch.object(Share, "has", autospec=True, side_effect=Share.has) as has:
+            for index, entry in enumerate((Entry("db", 0, None), db), 101):
+                nodes.apply(index, [entry])
+                await asyncio.sleep(5)
+                assert bool(state.checks) == (entry is db)
+        assert has.call_count == 1

@@ -231,8 +231,10 @@ class LocalEndpoints(Subject):
         """Answers 200 also for an unknown service: Consul documents that nothing is done then."""
         if not request.tail:
             raise HttpError(400, "ServiceID missing")
-        with suppress(NotFound):
+        try:
             await self._backends.agent.deregister_service(request.tail)
+        except NotFound:
+            return Answer(headers=((b"X-Rostra-Not-Registered", b"true"),))
         return DONE
 
     async def service_maintenance(self, request: Request) -> Answer:

@@ -28,11 +28,12 @@ export function answers(page) {
   });
   if (!found[0]?.path) return h("p", { class: "quiet" }, t("dns.no_name", { name }));
   const short = found.map(({ type, answer, failure }) => ` ${type} ${failure ? "?" : answer ? count(answer) : "…"}`);
+  const title = dns_service === "running" ? "dns.says" : agent.replica ? "dns.records" : "dns.would_say";
   const ttl = page.data.dns_name && ` · ${t("dns.ttl", { count: page.data.dns_ttl_s })}`;
   return h(
     "details",
     { class: "dns" },
-    h("summary", null, t(dns_service === "running" ? "dns.says" : "dns.would_say"), h("b", null, short.join(" ·")), ttl),
+    h("summary", null, t(title), h("b", null, short.join(" ·")), ttl),
     h(
       "div",
       { class: "records" },

@@ -141,9 +141,9 @@ function replicaCards(own) {
   if (!agent.secure_cluster || own === undefined) return [];
   if (!own?.replicas) return [h("div", { key: "replicas", class: "card unknown" }, badge("unknown", t("replicas.unknown")))];
   const found = /** @type {any[]} */ (own.replicas).filter(({ name }) => name !== agent.node);
-  const cards = found.slice(0, MOST_REPLICAS).map(({ name, address, state, reported_ms }) => {
+  const cards = found.slice(0, MOST_REPLICAS).map(({ name, address, state, reported_ms, version }) => {
     const shown = state === "reporting" ? "passing" : "none";
-    return card(name, shown, [t("replicas.name")], [
+    return card(name, shown, [t("replicas.name"), version].filter(Boolean), [
       h("p", null, badge(shown, t(`replicas.${state === "reporting" ? state : "silent"}`)), " ", h("span", { class: "quiet" }, address)),
       h("p", { class: "quiet" }, `${t("replicas.report")}: `, ago(reported_ms)),
     ]);

@@ -15,7 +15,7 @@ const MARGIN = 2;
 
 /** @param {import("./app.js").Page} page */
 export function traffic(page) {
-  if (page.route.dc !== agent.datacenter) return null;
+  if (page.route.dc !== agent.datacenter || agent.replica) return null; // behind a load balancer, each poll may reach another replica
   const { answer, failure } = page.load("/v1/console/traffic", { every_s: EVERY_S });
   const lack = failure ? "traffic.unknown" : answer && !answer.steps ? "traffic.hidden" : !answer?.steps.length && "traffic.soon";
   return h(

@@ -769,6 +769,7 @@ const WORDS = {
   "service.all": ["All services", "全部服务"],
   "copy.addresses": ["Copy the addresses", "复制地址"],
   "dns.says": ["DNS answers now:", "DNS 当前应答："],
+  "dns.records": ["DNS records:", "DNS 记录："],
   "dns.would_say": [
     "It is unknown whether this node's DNS service runs. It would answer:",
     "本节点的 DNS 组件是否运行未知。若运行，将应答：",

@@ -122,8 +122,8 @@ function upkeep(page) {
   const { answer } = loadStatus(page);
   if (!answer) return null;
   const of = (/** @type {string} */ subject) => answer.verdicts.filter((/** @type {any} */ verdict) => verdict.subject === subject);
-  const gossip = { subject: "gossip", ...gossipKeys(page, answer.gossip_encrypted) };
-  return verdictTable([...of("certificates"), gossip, ...of("backups")], t("cluster.upkeep"));
+  const gossip = agent.replica ? [] : [{ subject: "gossip", ...gossipKeys(page, answer.gossip_encrypted) }];
+  return verdictTable([...of("certificates"), ...gossip, ...of("backups")], t("cluster.upkeep"));
 }
 
 /** The verdict on the gossip keys. Every member must answer for it, so they are asked only on a click. @param {Page} page @param {boolean | null} isEncrypted */

@@ -1,0 +1,60 @@
+"""Keeps a restore from reviving what has ended on virtual nodes, where no agent would correct it.
+
+The corrections are ordinary records that follow those of the file, so servers of every version apply them alike.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from rostra.catalog.store.store import Store, fold
+from rostra.common.agent_api.rules import maintenance_check
+from rostra.common.backup.records import PlacedService, Record
+from rostra.common.model.catalog import SERF_HEALTH, Check, Node
+from rostra.common.model.sessions import Session, has_ttl
+from rostra.common.model.virtual_nodes import UNCONFIRMED, is_unconfirmed, is_virtual
+
+
+class VirtualRecords:
+    """Collects the instances and sessions that a file has on virtual nodes."""
+
+    def __init__(self) -> None:
+        self.has_instances = False
+        self._nodes: set[str] = set()
+        self._marks: dict[tuple[str, str], Check] = {}
+        """A maintenance check for each instance that the file does not have in maintenance mode."""
+        self._sessions: list[Session] = []
+
+    def __bool__(self) -> bool:
+        return bool(self._marks or self._sessions)
+
+    def add(self, record: Record) -> None:
+        match record:
+            case Node() if is_virtual(record):
+                self._nodes.add(record.name)
+            case PlacedService() if fold(record.node) in self._nodes:
+                service, self.has_instances = record.service, True
+                mark = replace(
+                    maintenance_check(service.id, UNCONFIRMED), node=record.node, service_name=service.name, service_tags=service.tags
+                )
+                self._marks[fold(mark.node), fold(mark.check_id)] = mark
+            case Check() if self._marks and not is_unconfirmed(record):
+                self._marks.pop((fold(record.node), fold(record.check_id)), None)
+            case Session() if fold(record.node) in self._nodes and not has_ttl(record):
+                self._sessions.append(record)
+            case _:
+                pass
+
+    def corrections(self, present: Store, date_ns: int, *, is_recovery: bool) -> Iterator[Record]:
+        """Yields the further records. The copy of a current instance removes its mark again (``restore_virtual``). A session that depends
+        on a missing check ends with the restore, and its locks get their lock delay."""
+        if not is_recovery:
+            yield from (replace(mark, status_since_ns=date_ns) for mark in self._marks.values())
+        yield from (replace(each, node_checks=(SERF_HEALTH,)) for each in self._sessions if fold(each.id) not in present.sessions)
+
+    def warnings(self, restored: Store) -> list[str]:
+        count = sum(map(is_unconfirmed, filter(None, map(restored.checks.get, self._marks))))
+        advice = "They stay out of DNS until their next heartbeat or registration, or until: rostra maint -node NODE -service ID -disable"
+        return [f"Agentless instances that exist only in the backup: {count:,}. {advice}"] if count else []

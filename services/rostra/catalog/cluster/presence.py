@@ -1,0 +1,71 @@
+"""The leader's record of the connected replicas. Pure: the caller passes the time.
+
+Without a gateway replica, a missing heartbeat says nothing about an application, and many frameworks never register twice. Removals
+therefore wait until applications could have reached the leader.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import OrderedDict
+from typing import Final
+
+from rostra.common.model.virtual_nodes import REPORT_S
+from rostra.v1 import common_pb2
+from rostra.v1.common_pb2 import ConnectedReplica
+
+TIMEOUT_S: Final = 4 * REPORT_S
+"""Leaves a replica time to switch servers. It must stay below the shortest removal time, one minute."""
+MAX_REPLICAS: Final = 4096
+
+
+class Presence:
+    """Starts again with each term, and after a stall of the leader."""
+
+    def __init__(self) -> None:
+        self._reports: OrderedDict[str, tuple[float, ConnectedReplica]] = OrderedDict()
+        """By lowercase name, the oldest first."""
+        self._observed_since = math.inf
+        self._connected_since = 0.0
+        self._gateway_at = -math.inf
+
+    def restart(self) -> None:
+        self._observed_since = math.inf
+        self._gateway_at = -math.inf
+
+    def observe(self, now: float) -> None:
+        """Records that this server can receive reports."""
+        self._observed_since = min(self._observed_since, now)
+
+    def report(self, replica: ConnectedReplica, now: float) -> None:
+        name = replica.name.lower()
+        self._reports[name] = now, replica
+        self._reports.move_to_end(name)
+        if len(self._reports) > MAX_REPLICAS:
+            self._reports.popitem(last=False)
+        if replica.is_gateway:
+            self.note_gateway(now)
+
+    def note_gateway(self, now: float) -> None:
+        """Records any sign of a gateway replica."""
+        if now - self._gateway_at > TIMEOUT_S:
+            self._connected_since = now
+        self._gateway_at = now
+
+    def has_reported(self, name: str) -> bool:
+        return name in self._reports
+
+    def is_connected(self, now: float, *, for_s: float = 0.0) -> bool:
+        """Whether some gateway replica has been connected for this long."""
+        return now - self._gateway_at <= TIMEOUT_S and now - self._connected_since >= for_s
+
+    def gateways(self, now: float) -> common_pb2.GatewayPresence.ValueType:
+        if self.is_connected(now):
+            return common_pb2.GATEWAY_PRESENCE_CONNECTED
+        return common_pb2.GATEWAY_PRESENCE_MISSING if now - self._observed_since > TIMEOUT_S else common_pb2.GATEWAY_PRESENCE_UNKNOWN
+
+    def replicas(self, now: float) -> list[ConnectedReplica]:
+        recent = [(at, replica) for at, replica in self._reports.values() if now - at <= TIMEOUT_S]
+        for at, replica in recent:
+            replica.age_ms = round((now - at) * 1000)
+        return [replica for _, replica in recent]
