@@ -32,8 +32,8 @@ NETWORK: Final = "127.61.1"
 ROOT: Final = "secret of the management token"
 ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" }} }}'
 NAMES: Final = "verify_server_hostname = true"
-FOR_AGENTS: Final = {"CheckMembers", "ListMembers", "WatchMembers", "ListCoordinates"}
-"""A client agent asks whether its own callers are admitted, and a replica reads gossip."""
+FOR_AGENTS: Final = {"CheckMembers", "ListMembers", "WatchMembers", "ListCoordinates", "ReportReplica"}
+"""A client agent asks whether its own callers are admitted, and a replica reads gossip and reports itself."""
 OPEN_WARNING: Final = "access control does not stop a program that joins gossip as a server"
 
 

@@ -72,3 +72,6 @@ def export_agentless(counts: AgentlessCounts | None) -> None:
     _FULL.set(math.nan if counts is None else bool(counts.reached_limit))
     known = {GATEWAY_PRESENCE_CONNECTED: 1.0, GATEWAY_PRESENCE_MISSING: 0.0}
     _CONNECTED.set(math.nan if counts is None else known.get(counts.gateways, math.nan))
+
+
+export_agentless(None)  # a gauge starts at 0, also in a process that only imports the catalog

@@ -48,4 +48,6 @@ say("update", lambda: query.update(web, "sick", name="other"))
 say("updated", lambda: query.get(web))
 say("delete", lambda: [query.delete(each) for each in (web, blue, sick)])
 say("again", lambda: query.delete(web))
+for name in ("web1", "web2", "web3", "sick"):
+    client.agent.service.deregister(name)
 say("left", query.list)

@@ -36,7 +36,7 @@ OF_THE_CLUSTER: Final = f"""
 PUT /v1/catalog/register {{"Node":"n1","Address":"10.0.0.1","NodeMeta":{{"canary":"1"}},"Service":{{"Service":"web","Tags":["canary"]}},"Checks":[{{"Name":"canary","Status":"passing"}},{{"Name":"canary of web","ServiceID":"web","Status":"passing"}}]}}
 PUT /v1/catalog/register {{"Node":"n1","Address":"10.0.0.1","SkipNodeUpdate":true,"Service":{{"Service":"canary"}},"Check":{{"Name":"canary in trouble","ServiceID":"canary","Status":"warning"}}}}
 PUT /v1/catalog/register {{"Node":"mine","Address":"10.7.7.7","Service":{{"Service":"mine","Port":1}}}}
-PUT /v1/catalog/register {{"Node":"agentless-10-7-7-8","Address":"10.7.7.8","NodeMeta":{{"rostra-agentless":"true"}},"Service":{{"ID":"app","Service":"canary"}},"Check":{{"CheckID":"beat","Name":"canary","ServiceID":"app","Status":"passing","Definition":{{"TTL":"1h"}}}}}}
+PUT /v1/catalog/register {{"ID":"c17215a4-1327-5dbd-a32c-1d6919c53319","Node":"agentless-10-7-7-8","Address":"10.7.7.8","NodeMeta":{{"rostra-agentless":"true"}},"Service":{{"ID":"app","Service":"canary"}},"Check":{{"CheckID":"beat","Name":"canary","ServiceID":"app","Status":"passing","Definition":{{"TTL":"1h"}}}}}}
 PUT /v1/coordinate/update {{"Node":"sycamore","Coord":{{"Vec":[0,0,0,0,0,0,0,0],"Error":1,"Adjustment":0,"Height":0.001}}}}
 PUT /v1/operator/kv-history/app/
 PUT /v1/operator/kv-history/spare/
