@@ -1,6 +1,7 @@
 """The DNS load balancer of Compose, with one replica that responds and one that is frozen."""
 
 import shutil
+import signal
 import socket
 from contextlib import ExitStack
 from pathlib import Path
@@ -33,7 +34,9 @@ def test_unanswered_queries_do_not_block_the_healthy_replica():
         frozen.bind(("127.0.35.2", 8601))
         client.settimeout(60)
         eventually(lambda: socket.gethostbyname("gateway"), 30)
-        stack.callback(Running(Program(["nginx"]), directory, ["-e", "stderr", "-c", str(directory / "nginx.conf")]).kill)
+        nginx = Running(Program(["nginx"]), directory, ["-e", "stderr", "-c", str(directory / "nginx.conf")])
+        stack.callback(nginx.wait)
+        stack.callback(nginx.send, signal.SIGTERM)  # SIGKILL would leave the worker running
 
         def ask(within_s):
             """Returns the replica that has received the query."""
