@@ -9,6 +9,7 @@ from pathlib import Path
 import dns.message
 import dns.query
 import dns.rcode
+import dns.resolver
 import pytest
 
 from tests.support.consul import running_consul
@@ -88,3 +89,12 @@ def test_answers_are_those_of_consul_except_for_the_documented_differences(ports
             if address.startswith("hop."):
                 additional = [each for each in additional if each.startswith(address)]  # an alias as an SRV target is not followed
             assert ask(rostra, name, qtype) == (code, answer, additional), f"{name} {qtype}"
+
+
+def test_a_resolver_finds_no_address_behind_a_dangling_alias(ports):
+    for port in ports:
+        resolver = dns.resolver.Resolver(configure=False)
+        resolver.port, resolver.nameservers, resolver.lifetime = port, [HOST], 60
+        assert resolver.resolve(f"s{ADDRESSES.index('db.service.consul')}.service.consul")[0].address == "198.51.100.1"
+        with pytest.raises((dns.resolver.NoAnswer, dns.resolver.NXDOMAIN)):
+            resolver.resolve(f"s{ADDRESSES.index('missing.service.consul')}.service.consul")

@@ -47,6 +47,7 @@ OTHER_WAYS = {
     "LinkService.InviteLink": "the warnings about one invitation",
     "DnsService.Query": "a DNS message has at most 64 KiB",
     "ConsoleService.GetOverview": "at most 100 entries in each list",
+    "ConsoleService.CountUnrunChecks": "a short entry for each of at most 4,096 replicas",
     "ConsoleService.Find": "at most 100 hits",
     "ConsoleService.GetServiceHistory": "the steps of one chart",
     "ConsoleService.GetNodeImpact": "a name and two numbers for each service of one node",
