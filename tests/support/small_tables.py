@@ -12,6 +12,7 @@ TABLES = {
     "catalog.acl.logins.verifiers": ("MAX_VERIFIERS",),
     "catalog.cluster.autopilot": ("MAX_TOLD",),
     "catalog.cluster.member_tracker": ("MAX_REAPED",),
+    "catalog.cluster.presence": ("MAX_REPLICAS",),
     "catalog.console.kept_rows": ("MAX_KEPT",),
     "catalog.core.results": ("MAX_RESULTS",),
     "catalog.discovery.repeated": ("MAX_REMEMBERED",),

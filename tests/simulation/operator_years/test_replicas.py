@@ -34,7 +34,7 @@ def test_200_replicas_that_came_and_went_expire_and_cause_no_backup_and_no_warni
         cut_off.is_cut_off = True
         site.sleep(55 * 60)
         assert status() == (verdicts, ["reporting", *["silent"] * 201])
-        assert "rostra node list shows all 202." in years._rostra("status")
+        assert "rostra status -format=json shows all 202." in years._rostra("status")
         site.sleep(8 * 60)
         assert status() == (verdicts, ["reporting"])
         assert sorted(years.place.iterdir()) == backups
