@@ -12,7 +12,9 @@ from tests.support.tiers import TESTS
 
 pytestmark = [pytest.mark.ci, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
-ENTRY = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, TESTS.parent / "deploy/docker/entrypoint")
+CONTAINER = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "env", "--default-signal")
+"""A container inherits no ignored signal, such as SIGHUP below nohup."""
+ENTRY = (*CONTAINER, sys.executable, TESTS.parent / "deploy/docker/entrypoint")
 AGENT = """
 import signal
 awaited = {signal.SIGTERM, signal.SIGHUP}

@@ -141,7 +141,7 @@ def test_a_query_fails_over_only_to_a_link_that_it_names(pair: Pair, client: Mac
     assert (found["Datacenter"], found["Failovers"], found["Nodes"][0]["Node"]["Datacenter"]) == (NAME, 1, NAME)
     assert eventually(lambda: str(client.dns.ask("named.query.consul", "SRV").answer[0][0].target), SOON_S) == f"host-1.node.{NAME}.consul."
     narrow, wide = pair.reader.token("narrow", RULES), pair.reader.token("wide", READ_ALL)
-    assert not get(client, named, narrow).json()["Nodes"]
+    assert get(client, named, narrow).status_code == 403
     assert get(client, create_query(pair, "with-token", {"Datacenters": [NAME]}, token=wide), narrow).json()["Nodes"]
 
 
