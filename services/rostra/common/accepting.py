@@ -84,6 +84,8 @@ class Listener:
 
     async def finish(self) -> None:
         """Accepts no more connections, and waits at most ``BEGIN_S`` until the protocol has those that were accepted."""
+        if self._listener.fileno() >= 0:
+            self._accept()  # closing would reset the backlog
         self._close_socket()
         if self._beginning:
             await asyncio.wait(self._beginning, timeout=BEGIN_S)

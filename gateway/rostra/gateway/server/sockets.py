@@ -86,8 +86,7 @@ class Sockets:
     async def stop(self, *, has_successor: bool = False) -> None:
         """Accepts no more connections, and closes the open ones after their answers. ``has_successor``: as in ``Door.stop``."""
         is_shared = self._ports.is_shared()
-        if is_shared or has_successor:
-            await asyncio.gather(*(server.finish() for server in self._servers))
+        await asyncio.gather(*(server.finish() for server in self._servers))
         for server in self._servers:
             server.close()
         for path in () if is_shared else self._paths:

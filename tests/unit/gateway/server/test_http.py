@@ -437,3 +437,15 @@ async def test_a_unix_socket_is_served_replaced_when_dead_and_removed_at_the_end
         await second.start(GatewaySettings(http_addresses=(f"unix://{path}",)))
     await world.stop()
     assert not path.exists()
+
+
+async def test_a_connection_that_arrives_just_before_the_stop_gets_a_response(monkeypatch) -> None:
+    monkeypatch.setattr("rostra.common.accepting.BEGIN_S", 60.0)
+    world = World()
+    world.drain_s = 60.0
+    await world.start()
+    host, _, port = world.role.addresses[0].rpartition(":")
+    with socket.create_connection((host, int(port)), timeout=60) as client:
+        client.sendall(b"GET /v1/agent/self HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await world.role.stop()
+        assert client.recv(12) == b"HTTP/1.1 200"
