@@ -446,6 +446,6 @@ async def test_a_connection_that_arrives_just_before_the_stop_gets_a_response(mo
     await world.start()
     host, _, port = world.role.addresses[0].rpartition(":")
     with socket.create_connection((host, int(port)), timeout=60) as client:
-        client.sendall(b"GET /v1/agent/self HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        client.sendall(b"GET /v1/agent/self HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         await world.role.stop()
         assert client.recv(12) == b"HTTP/1.1 200"
