@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
 from ..interop.stack.isolation import BINARIES
-from ..support.sizes import sized
-from .harness import prepared
-from .harness.program import Program
+from .pages.launch import LIMIT_S, ROOT, play
 from .pages.page import PARTS, blocks, pattern, steps
 
-ROOT = Path(__file__).parents[2]
 SCENES = Path(__file__).parent / "pages" / "scenes"
 """Pages that stage a cluster for the steps of a guide, so that the guide need not."""
 PAGES = sorted((ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *SCENES.glob("*.md")))
@@ -26,10 +20,6 @@ PLAYED_ELSEWHERE = (ROOT / "docs" / "guides" / "operate" / "from-consul.md",)
 """By tests/interop/migration, under Vault and Nomad."""
 PLAYED = [page for page in PAGES if page not in (*TRANSLATED, *PLAYED_ELSEWHERE) and any(True for _ in steps(page))]
 IN_CI = {ROOT / "README.md": [pytest.mark.ci], ROOT / "docs" / "tutorial.md": [pytest.mark.ci]}
-PLAYERS = {"hosts.md": "hosts_scene", "datacenters.md": "datacenters_scene"}
-"""By page, the module that plays it on a special network, or then goes on with its cluster."""
-NAMESPACE = ("unshare", "--user", "--map-root-user", "--net", "--uts", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
-LIMIT_S = 600
 COMMANDS = ("sh", "console", "bash")
 
 
@@ -46,20 +36,7 @@ def needs(page: Path) -> list[pytest.MarkDecorator]:
 @pytest.mark.interop("unshare", "nsenter", "ip", "hostname", "curl", "dig")
 @pytest.mark.parametrize("page", [pytest.param(page, marks=needs(page) + IN_CI.get(page, []), id=named(page)) for page in PLAYED])
 def test_a_page_is_true(page: Path, tmp_path: Path) -> None:
-    work = tmp_path / "work"
-    work.mkdir()
-    (work / ".venv").symlink_to(sys.prefix)
-    for name in ("examples", "proto", "docs"):
-        (work / name).symlink_to(ROOT / name)
-    environment = Program([]).environment_in(tmp_path)
-    environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), environment["PATH"], "/usr/sbin", "/sbin", str(BINARIES)])
-    if subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
-        pytest.skip("namespaces of our own are not allowed here")
-    environment["TESTS_FULL_SIZE"] = sized("", full="1")
-    player = PLAYERS.get(page.name, "play")
-    done = prepared.run(work, environment, [str(page), str(tmp_path)], LIMIT_S, module=f"tests.process.pages.{player}")
-    assert done.returncode == 0, done.stdout.decode()[-20_000:] + done.stderr.decode()[-5_000:]
-    print(done.stdout.decode())
+    play(page, tmp_path)
 
 
 @pytest.mark.ci

@@ -19,8 +19,9 @@ import pytest
 from tests.support.pressure import stretched
 from tests.support.proxies import with_proxies
 
-from .harness.deployment import dev_agent
+from .harness.deployment import dev_agent, dev_services
 from .harness.program import Program
+from .harness.reflection import call
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
 
@@ -166,6 +167,13 @@ def test_the_installed_command_runs_a_dev_agent(installed: Installed, tmp_path: 
         assert agent.only.errors == []
     finally:
         agent.stop()
+
+
+def test_the_installed_command_runs_the_five_services(installed, tmp_path):
+    with dev_services(tmp_path, Program([str(installed.environment / "bin" / "rostra")])) as services:
+        services.start()
+        services.cli("services", "register", "-name=web")
+        assert "web" in str(call(f"{services.address}:8513", "CatalogService/ListServices"))
 
 
 def test_the_installed_command_writes_the_contracts(installed: Installed, tmp_path: Path) -> None:

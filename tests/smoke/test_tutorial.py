@@ -10,7 +10,7 @@ from tests.support.ports import free_port
 from tests.support.waiting import eventually
 
 from ..process.harness.defaults import SOON_S
-from ..process.harness.deployment import HOST
+from ..process.harness.deployment import HOST, dev_services
 from ..process.harness.fleet import AGENTS, Fleet
 from ..process.harness.program import Program
 from ..process.harness.running import Running
@@ -21,11 +21,20 @@ pytestmark = pytest.mark.process
 TUTORIAL = Path(__file__).parents[2] / "docs" / "tutorial.md"
 
 
-def test_a_service_is_discovered_once_its_check_passes(start_dev, tmp_path, request):
-    agent = start_dev(node="laptop")
-    assert agent.cli("members").splitlines()[1].split()[:4] == ["laptop", f"{HOST}:{agent.ports.serf_lan}", "alive", "server"]
+@pytest.fixture(params=["one agent", "five services"])
+def agent(request, start_dev, tmp_path):
+    if request.param == "one agent":
+        yield start_dev(node="laptop")
+        return
+    with dev_services(tmp_path) as services:
+        services.start()
+        yield services
+
+
+def test_a_service_is_discovered_once_its_check_passes(agent, tmp_path, request):
+    assert agent.cli("members").splitlines()[1].split()[:4] == ["laptop", f"{agent.address}:{agent.ports.serf_lan}", "alive", "server"]
     assert [node["Node"] for node in agent.api.get("/v1/catalog/nodes").json()] == ["laptop"]
-    assert agent.dns.addresses("laptop.node.consul") == [HOST]
+    assert agent.dns.addresses("laptop.node.consul") == [agent.address]
 
     port = free_port()
     (definition,) = (step.text for step in steps(TUTORIAL) if step.name == "web.hcl")
@@ -38,13 +47,14 @@ def test_a_service_is_discovered_once_its_check_passes(start_dev, tmp_path, requ
 
     web = Running(Program([sys.executable]), tmp_path, ["-m", "http.server", str(port), "--bind", HOST])
     request.addfinalizer(web.kill)
-    eventually(lambda: agent.dns.addresses("web.service.consul") == [HOST], SOON_S, "DNS has the service")
+    eventually(lambda: agent.dns.addresses("web.service.consul") == [agent.address], SOON_S, "DNS has the service")
     assert [each["Service"]["Port"] for each in agent.api.get("/v1/health/service/web?passing").json()] == [port]
 
     assert agent.cli("services", "deregister", "-id", "web") == "Deregistered service: web\n"
     eventually(lambda: agent.dns.addresses("web.service.consul") == [], SOON_S, "DNS has dropped the service")
-    agent.only.send(signal.SIGINT)
-    assert agent.only.wait(SOON_S) == 0, agent.output
+    for process in agent.running.values():
+        process.send(signal.SIGINT)
+    assert {process.wait(SOON_S) for process in agent.running.values()} == {0}, agent.output
 
 
 def test_three_servers_forget_a_client_that_leaves_and_survive_the_crash_of_their_leader(tmp_path):

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Protocol
 from msgspec import Struct, field
 
 from rostra.common.listening import OWN_PORTS, Ports
+from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
+from rostra.common.model.servers import tagged_addresses
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.rates import Rates
 
@@ -102,3 +104,15 @@ class Assembly(Struct):
 
     def gossip(self) -> GossipClient:
         return GossipClient(self.wiring.channel("gossip"))
+
+    def node_record(self) -> Node:
+        """Returns the node as it registers itself in the catalog."""
+        settings, identity = self.settings, self.identity
+        return Node(
+            name=identity.name,
+            address=identity.address,
+            id=identity.id,
+            tagged_addresses=tagged_addresses(identity.address, identity.wan_address) | settings.addresses.tagged,
+            meta={**NO_SEGMENT, **settings.identity.node_meta},
+            locality=locality_of(settings.identity.region, settings.identity.zone),
+        )

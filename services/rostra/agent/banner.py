@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from rostra.agent.config import Settings
+from rostra.common.listening import UNIX
+from rostra.common.model.addresses import host_port
 from rostra.common.model.identity import Identity
 from rostra.version import VERSION
 
@@ -35,3 +37,18 @@ def banner(settings: Settings, identity: Identity) -> str:
         lines.append(f"==> Note: {settings.public_grpc.note}.")
     lines += [f"{name:>18}: {text}" for name, text in rows]
     return "\n".join([*lines, "", "==> Log data will now stream in as it occurs:", ""])
+
+
+def dev_role_banner(settings: Settings) -> str:
+    """Returns the addresses of ``rostra ROLE -dev``. They are printed before the process waits for other roles."""
+    roles, ports, addresses = settings.roles, settings.ports, settings.addresses
+    listeners = {
+        "gateway": [("HTTP", addresses.http, ports.http), ("HTTPS", addresses.https, ports.https), ("gRPC", addresses.grpc, ports.grpc)],
+        "dns": [("DNS", addresses.dns, ports.dns)],
+    }
+    lines = [f"==> Starting rostra {roles.run[0]} {VERSION} in development mode. Do not use it in production."]
+    for protocol, hosts, port in listeners.get(roles.run[0], ()):
+        lines += [f"{protocol:>8}: {host if host.startswith(UNIX) else host_port(host, port)}" for host in hosts if port > 0]
+    if address := roles.grpc_addr or roles.dev_addr:
+        lines.append(f"{'gRPC':>8}: {address}")
+    return "\n".join([*lines, ""])

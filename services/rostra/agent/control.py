@@ -85,6 +85,8 @@ class Control:
         """Whether clients should use this process. If not, every public gRPC service reports ``NOT_SERVING``."""
         self.sign_off: Callable[[], Awaitable[None]] | None = None
         """Called after a clean stop, to remove the record of a replica. Never raises."""
+        self.find_consensus: Callable[[], Awaitable[Consensus | None]] | None = None
+        """Lets a gateway take its server out of Raft. Only ``leave`` uses it, because a gateway's stop must not move the leadership."""
         self.roles: Sequence[Role] = ()
         self._gossip = gossip
         self._drain_s = drain_s
@@ -185,9 +187,12 @@ class Control:
             alone = await self._is_alone()
             if self.identity.server and not alone:
                 stay_s = self._drain_s
-            if self._consensus is not None and not alone:
-                await self._pass_on_vote(self._consensus)
-                await try_to_leave_raft(self._consensus, self.identity.id)
+            consensus = self._consensus
+            if consensus is None and is_for_all and self.identity.server and self.find_consensus is not None:
+                consensus = await self.find_consensus()
+            if consensus is not None and not alone:
+                await self._pass_on_vote(consensus)
+                await try_to_leave_raft(consensus, self.identity.id)
             if is_for_all:  # beforehand, because a process with only gossip ends as soon as it has left
                 told = await self.node.order(ProcessOrder(leaving_ms=round(stay_s * 1000)))
                 if told.missed:

@@ -32,7 +32,7 @@ from typing import Final
 import uvloop
 from msgspec.structs import replace
 
-from rostra.agent.banner import banner
+from rostra.agent.banner import banner, dev_role_banner
 from rostra.agent.config import Loaded, load
 from rostra.agent.config.effective import described
 from rostra.agent.config.flags import asks_for_help
@@ -109,6 +109,13 @@ def _run(argv: Sequence[str], role: str | None) -> int:
                 from rostra.agent.replica.folder import temporary_folder
 
                 files.enter_context(temporary_folder(Path(loaded.settings.server.data_dir)))
+            dev_folder = None
+            if loaded.settings.roles.dev_dir:
+                from rostra.agent.layout.dev_folder import open_dev_folder
+
+                dev_folder = open_dev_folder(loaded.settings, files)
+                if dev_folder is not None:
+                    logs.show(dev_role_banner(loaded.settings))
             take_all_wake_ups(runner.get_loop())
             waiting = WaitingPort(loaded.settings.telemetry.metrics_addr)
             if loaded.settings.keeps_certificates:
@@ -120,7 +127,7 @@ def _run(argv: Sequence[str], role: str | None) -> int:
                 manager.starting()
                 loaded = load(argv, os.environ, role=role)
             agent = _Agent(loaded, argv, role, manager)
-            code = runner.run(agent.run(waiting))
+            code = runner.run(agent.run(waiting, dev_folder))
         return _start_again([*agent.restart_flags, *argv], role, manager) if agent.starts_again else code
     except ConfigError as error:
         for problem in error.problems:
@@ -164,7 +171,7 @@ class _Agent:
         self._prepare_secrets: Sequence[Callable[[], Callable[[], Sequence[str]]]] = ()
         self._reloading = asyncio.Lock()
 
-    async def run(self, waiting: WaitingPort) -> int:
+    async def run(self, waiting: WaitingPort, dev_folder: DataFolder | None) -> int:
         from rostra.agent.assembly import Assembly
         from rostra.agent.compose.composition import compose
         from rostra.agent.compose.node import layout_parts
@@ -181,7 +188,7 @@ class _Agent:
 
             take_over(settings)
         has_folder = settings.server.data_dir and not settings.roles.is_replica
-        folder = DataFolder(Path(settings.server.data_dir), settings.roles.run) if has_folder else None
+        folder = DataFolder(Path(settings.server.data_dir), settings.roles.run) if has_folder else dev_folder
         if folder is not None and self._manager.listens:
             self._manager.replaces = any(folder.ports(role).is_shared() for role in settings.roles.run)
         wiring = Wiring(settings, certificates)

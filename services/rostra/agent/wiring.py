@@ -14,7 +14,7 @@ from rostra.agent.config.roles import SERVER_ROLES
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.channel import RenewableChannel
 from rostra.agent.tls.connector import CertificateNames, SecureConnector
-from rostra.common.role_clients.held import HeldChannel
+from rostra.common.role_clients.held import HeldChannel, StandIn
 from rostra.common.rpc.addressee import AddressedChannel, Addressee
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
@@ -29,6 +29,8 @@ class Wiring:
         self.certificates = certificates
         self.connector = SecureConnector(certificates, CertificateNames.of(settings.identity.datacenter, settings.dns.domain))
         self.in_process = InProcessChannel(self.handlers)
+        self.stand_ins: dict[str, StandIn] = {}
+        """By role, what serves the calls on its ``held`` channel while it is not deployed."""
         self._settings = settings
         self._held: dict[str, HeldChannel] = {}
         self._addressed: dict[str, AddressedChannel] = {}
@@ -70,7 +72,7 @@ class Wiring:
 
     def unaddressed(self, role: str) -> aio.Channel:
         """Returns the channel to whichever process has the first address of the role."""
-        return self._to(role, self.addresses(role)[0])
+        return self.channel_at(role, self.addresses(role)[0])
 
     def reconnect(self, role: str) -> None:
         """Makes the next call to the role resolve its name again."""
@@ -84,10 +86,10 @@ class Wiring:
 
     def held(self, role: str) -> aio.Channel:
         """As ``channel``, for the requests of clients: they wait for a role in another process while that is replaced."""
-        if (channel := self.channel(role)) is self.in_process:
+        if (channel := self.channel(role)) is self.in_process and role not in self.stand_ins:
             return channel
         if role not in self._held:
-            self._held[role] = HeldChannel(channel, role, self._settings.server.rpc_hold_timeout_s)
+            self._held[role] = HeldChannel(channel, role, self._settings.server.rpc_hold_timeout_s, self.stand_ins.get(role))
         return cast("aio.Channel", self._held[role])
 
     def catalogs(self) -> Upstreams:
@@ -96,7 +98,7 @@ class Wiring:
             return FixedUpstreams([Upstream("in-process", self.in_process)])
         if len(addresses := self.addresses("catalog")) == 1:
             return FixedUpstreams([Upstream(addresses[0], self.channel("catalog"))])
-        return FixedUpstreams([Upstream(address, self._to("catalog", address)) for address in self.addresses("catalog")])
+        return FixedUpstreams([Upstream(address, self.channel_at("catalog", address)) for address in self.addresses("catalog")])
 
     def connect_elsewhere(self, address: str, datacenter: str) -> aio.Channel:
         """Returns a channel to a server of another datacenter, whose certificate names that datacenter."""
@@ -106,9 +108,10 @@ class Wiring:
 
     def socket(self, path: Path) -> aio.Channel:
         """Returns a channel to the socket of a role in the data folder."""
-        return self._to("", f"unix:{path}")
+        return self.channel_at("", f"unix:{path}")
 
-    def _to(self, role: str, address: str) -> aio.Channel:
+    def channel_at(self, role: str, address: str) -> aio.Channel:
+        """Returns the channel to a role at this address."""
         is_of_server = role in SERVER_ROLES
         if (address, is_of_server) not in self._channels:
             connect = self.connector.connect if is_of_server else self.connector.connect_to_role_door

@@ -505,6 +505,8 @@ class CatalogRole:
             )
 
     async def _report_links(self) -> None:
+        while not self.driver.is_caught_up(self.leadership.commit_index):  # the rest of the log may remove a link
+            await next_beat(ASKED_CONTACT_S)
         await self.outgoing_links.run(lambda: self.leadership.current.is_leader and not self._settings.observer, self.writes.write)
 
     async def _keep_time(self) -> None:

@@ -296,7 +296,7 @@ def _run_server(name: str, arguments: Sequence[str], group: Sequence[str]) -> in
         advice = "start it in a container, and set CONSUL_HTTP_ADDR to its address"
         raise RostraError(f"rostra {name}: an agent runs only on Linux and macOS; {advice}")
     if group and any(argument in HELP_FLAGS for argument in arguments):
-        print_line(f"{_listed(group, COMMANDS)}\n\nAnd the role of that name:\n")
+        print_line(f"{_listed(group, COMMANDS)}\n\nWith flags instead of a subcommand, it runs the {name} service.\n")
     if name == "up":
         return function_of(name)(arguments) or exits.OK
     module = importlib.import_module("rostra.agent.main")
@@ -311,7 +311,8 @@ def _no_command(words: Sequence[str], group: Sequence[str], *, asks_for_help: bo
     if below:
         usage = f"Usage: rostra {written} <subcommand> [options]\n\n{_listed(below, COMMANDS)}"
         if written in SERVERS:
-            usage += f"\n\nWith flags, rostra {written} runs the role of that name: rostra {written} -data-dir data"
+            usage += f"\n\nTo run the {written} service, use flags instead of a subcommand; rostra {written} -h lists them:\n\n"
+            usage += f"  rostra {written} -dev\n  rostra {written} -data-dir data"
         (print_line if asks_for_help else complain)(usage)
         return exits.OK if asks_for_help else exits.FAILED
     for command in (" ".join(words[:2]), words[0]):

@@ -21,6 +21,18 @@ from rostra.errors import AddressTaken, RostraError, Unavailable
 
 log = logging.getLogger("rostra.agent")
 
+_PORT_FLAGS: Final = {
+    "HTTP port": "-http-port",
+    "HTTPS port": "-https-port",
+    "gRPC port": "-grpc-port",
+    "DNS port": "-dns-port",
+    "DNS over TLS port": "-dns-tls-port",
+    "gossip port": "-serf-lan-port or -serf-wan-port",
+    "server port": "-server-port",
+    "admission port": "-admission-port",
+    "metrics port": "-metrics-addr",
+    "role API": "-grpc-addr",
+}
 ALL_IPV4: Final = "0.0.0.0"  # noqa: S104 (only compared)
 ALL_IPV6: Final = "::"
 UNIX: Final = "unix://"
@@ -191,7 +203,8 @@ def refusal(door: str, place: str, error: OSError) -> RostraError:
     """The error for an address that cannot be bound."""
     reason = os.strerror(error.errno) if error.errno else str(error)
     kind = AddressTaken if error.errno == errno.EADDRINUSE else Unavailable
-    return kind(f"{door}: cannot listen on {place}: {reason}")
+    flag = _PORT_FLAGS.get(door) if kind is AddressTaken and "/" not in place else None
+    return kind(f"{door}: cannot listen on {place}: {reason}" + (f" ({flag} selects the port)" if flag else ""))
 
 
 def _identifier(what: str, name: str, look_up: Callable[[str], Any]) -> int:

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 from msgspec import Struct
 
 from rostra.errors import Unavailable
-from rostra.gossip.joining import FIRST_RETRY_S, JoinResult, RetryJoin, join_once, join_persistently
+from rostra.gossip.joining import FIRST_RETRY_S, ONLY_ITSELF, JoinResult, RetryJoin, join_once, join_persistently
 
 _log = logging.getLogger("rostra.gossip")
 
@@ -173,4 +173,4 @@ class PoolDiscovery:
         results = await self._join(addresses, ignore_old_events=ignore_old_events)
         if self._around.has_others:
             return results
-        return [JoinResult(each.address, each.error or "only this member is there") for each in results]
+        return [JoinResult(each.address, each.error or ONLY_ITSELF) for each in results]

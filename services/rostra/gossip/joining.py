@@ -19,6 +19,7 @@ from rostra.gossip.wire.address import Address
 _log = logging.getLogger("rostra.gossip")
 
 FIRST_RETRY_S: Final = 1.0
+ONLY_ITSELF: Final = "only this member is there"
 FOUND_JOINS: Final = 16
 """Of the addresses that a look-up finds, so many are tried in one attempt: a tag may be on thousands of machines."""
 
@@ -62,6 +63,8 @@ class RetryJoin(Struct, frozen=True):
     addresses: Sequence[str] = ()
     interval_s: float = 30.0
     attempts: int = 0
+    may_stay_alone: bool = False
+    """This member is the only expected server, so addresses that all lead to itself are no failure."""
 
 
 async def join_once(
@@ -107,7 +110,9 @@ async def join_persistently(
         if retry.attempts and waited_s >= retry.interval_s * (retry.attempts - 1):
             raise Unavailable(f"could not join the {pool.upper()} pool in {attempt} attempts: {problems}")
         pause = pause_s * rng.uniform(0.75, 1.25)
-        _log.warning("join failed", extra={"pool": pool, "attempt": attempt, "retry_in_s": round(pause, 1), "error": problems})
+        is_expected = retry.may_stay_alone and all(each.endswith(ONLY_ITSELF) for each in problems.split("; "))
+        level = logging.DEBUG if is_expected else logging.WARNING  # it keeps trying, because a name may get more addresses
+        _log.log(level, "join failed", extra={"pool": pool, "attempt": attempt, "retry_in_s": round(pause, 1), "error": problems})
         await sleep(pause)
         waited_s += pause_s
         pause_s = min(pause_s * 2, retry.interval_s)

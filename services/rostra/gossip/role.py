@@ -79,7 +79,7 @@ class GossipRole:
             tasks = [group.create_task(pool.run(), name=f"gossip: {name} pool") for name, pool in self.pools.items()]
             for name, pool in self.pools.items():
                 await pool.ready.wait()
-                log.info("%s pool serves", name.upper(), extra={"address": str(pool.address), "encrypted": pool.is_encrypted})
+                log.info("%s gossip listening", name.upper(), extra={"address": str(pool.address), "encrypted": pool.is_encrypted})
                 tasks.append(group.create_task(report_servers(pool), name=f"gossip: servers of {name}"))
             if LAN in self.pools and WAN in self.pools:
                 flood = flood_join(self.pools[LAN], self.pools[WAN], self.identity.datacenter, self._rng)

@@ -18,6 +18,7 @@ from rostra.common.model.lag import Lag
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.errors import BadRequest, RostraError
 from rostra.local.checks.kept_results import KeptResults, boot_id
+from rostra.local.control_servicer import Agent
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE, Definitions, LocalState
 from rostra.local.credentials import OwnTokens
 from rostra.local.definitions import definitions_from
@@ -25,7 +26,7 @@ from rostra.local.driver import LocalDriver
 from rostra.local.event_servicer import EventServicer
 from rostra.local.events import EventLog, Gossip
 from rostra.local.orders import Orders
-from rostra.local.servicer import Agent, AgentServicer
+from rostra.local.servicer import AgentServicer
 from rostra.local.storage import LocalStore
 from rostra.local.tags.file import TagFile
 from rostra.local.tokens.gone import GoneTokens

@@ -4,77 +4,29 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Mapping, Sequence
-from typing import Any, Protocol
+from typing import Any
 
 from msgspec.structs import asdict
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.agent_api import messages
-from rostra.common.agent_api.guard import OPEN, Guard
 from rostra.common.agent_api.rules import SCRIPTS_OFF, is_script, name_checks, refuse_reserved_ids
 from rostra.common.agent_api.unknown import warning_if_unknown
 from rostra.common.model.catalog import Check, maintenance_check_id
-from rostra.common.model.identity import Identity
 from rostra.common.model.proto import service_from_proto
 from rostra.common.model.secret import SECRET, is_secret
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.pages import first_page
-from rostra.common.rpc.time_slices import take_turn
-from rostra.common.telemetry.logs import LEVELS
-from rostra.errors import BadRequest, PermissionDenied
+from rostra.errors import BadRequest
+from rostra.local.control_servicer import Agent, ControlServicer
 from rostra.local.core import LocalState
 from rostra.local.credentials import OwnTokens
 from rostra.local.driver import LocalDriver
-from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2, common_pb2
-from rostra.views.callers import Callers, present_caller
+from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2
+from rostra.views.callers import Callers
 
 
-class Agent(Protocol):
-    """The processes that run the roles, as AgentService uses it."""
-
-    @property
-    def identity(self) -> Identity: ...
-
-    @property
-    def version(self) -> str: ...
-
-    def config_json(self) -> str:
-        """Returns the effective configuration with masked secrets."""
-        ...
-
-    async def host_json(self) -> str:
-        """Returns facts about the machine in the format of ``/v1/agent/host``."""
-        ...
-
-    async def stats(self) -> Mapping[str, Mapping[str, str]]:
-        """Returns the groups of numbers that ``rostra info`` prints."""
-        ...
-
-    async def join(self, addresses: Sequence[str], *, wan: bool) -> int:
-        """Returns the number of addresses that answered."""
-        ...
-
-    async def leave(self) -> None:
-        """Leaves the cluster. Returns when the other members know; the process then stops."""
-        ...
-
-    async def force_leave(self, name: str, *, prune: bool, wan: bool) -> None: ...
-
-    def reload(self) -> Awaitable[tuple[Sequence[str], Sequence[str]]]:
-        """Returns the applied keys, and those that need a restart."""
-        ...
-
-    async def set_token(self, slot: str, secret: str) -> None:
-        """Raises ``NotFound`` for an unknown slot."""
-        ...
-
-    def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[agent_pb2.StreamLogsResponse], None]:
-        """Yields the new log lines."""
-        ...
-
-
-class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
+class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
     """Converts and delegates; the core, the guard and the agent decide. ``with_scripts`` permits clients to register script checks. Without
     ``tokens`` and ``callers``, access control is off."""
 
@@ -87,28 +39,9 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
         *,
         with_scripts: bool = False,
     ) -> None:
+        super().__init__(agent, driver.state.node.name, tokens, callers)
         self._driver = driver
-        self._agent = agent
-        self._tokens = tokens
-        self._callers = callers
         self._with_scripts = with_scripts
-
-    async def GetSelf(self, request: agent_pb2.GetSelfRequest, context: Any) -> agent_pb2.GetSelfResponse:
-        await self._require_agent(Level.READ)
-        identity = self._agent.identity
-        stats = {group: agent_pb2.StatGroup(values=values) for group, values in (await self._agent.stats()).items()}
-        await take_turn("description of the agent")
-        return agent_pb2.GetSelfResponse(
-            node=common_pb2.NodeIdentity(name=identity.name, id=identity.id, datacenter=identity.datacenter),
-            version=self._agent.version,
-            server=identity.server,
-            config_json=self._agent.config_json(),
-            stats=stats,
-        )
-
-    async def GetHost(self, request: agent_pb2.GetHostRequest, context: Any) -> agent_pb2.GetHostResponse:
-        (await self._guard()).require(Resource.OPERATOR, Level.READ)
-        return agent_pb2.GetHostResponse(facts_json=await self._agent.host_json())
 
     async def RegisterService(self, request: agent_pb2.RegisterServiceRequest, context: Any) -> agent_pb2.RegisterServiceResponse:
         service = service_from_proto(request.service)
@@ -212,51 +145,6 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
 
         await self._driver.change(maintain)
         return agent_pb2.SetMaintenanceResponse(check_id=maintenance_check_id(service_id))
-
-    async def Join(self, request: agent_pb2.AgentServiceJoinRequest, context: Any) -> agent_pb2.AgentServiceJoinResponse:
-        await self._require_agent(Level.WRITE)
-        return agent_pb2.AgentServiceJoinResponse(joined=await self._agent.join(request.addresses, wan=request.wan))
-
-    async def Leave(self, request: agent_pb2.AgentServiceLeaveRequest, context: Any) -> agent_pb2.AgentServiceLeaveResponse:
-        await self._require_agent(Level.WRITE)
-        await self._agent.leave()
-        return agent_pb2.AgentServiceLeaveResponse()
-
-    async def ForceLeave(self, request: agent_pb2.AgentServiceForceLeaveRequest, context: Any) -> agent_pb2.AgentServiceForceLeaveResponse:
-        (await self._guard()).require(Resource.OPERATOR, Level.WRITE)
-        await self._agent.force_leave(request.name, prune=request.prune, wan=request.wan)
-        return agent_pb2.AgentServiceForceLeaveResponse()
-
-    async def Reload(self, request: agent_pb2.ReloadRequest, context: Any) -> agent_pb2.ReloadResponse:
-        await self._require_agent(Level.WRITE)
-        applied, needs_restart = await self._agent.reload()
-        return agent_pb2.ReloadResponse(applied=applied, needs_restart=needs_restart)
-
-    async def SetToken(self, request: agent_pb2.SetTokenRequest, context: Any) -> agent_pb2.SetTokenResponse:
-        if self._tokens is None:
-            raise PermissionDenied("ACL support disabled")
-        await self._require_agent(Level.WRITE)
-        await self._agent.set_token(request.type, request.secret)
-        return agent_pb2.SetTokenResponse()
-
-    async def StreamLogs(self, request: agent_pb2.StreamLogsRequest, context: Any) -> AsyncIterator[agent_pb2.StreamLogsResponse]:
-        level = request.level or "info"
-        if level not in LEVELS:
-            raise BadRequest(f"Unknown log level: {level}", field="level")
-        await self._require_agent(Level.READ)
-        async with contextlib.aclosing(self._agent.logs(level, as_json=request.json)) as groups:
-            async for lines in groups:
-                await self._require_agent(Level.READ)  # the rights may have changed meanwhile
-                for line in lines:
-                    yield line
-
-    async def _guard(self) -> Guard:
-        """What the present request may do. Raises ``PermissionDenied`` if its token is unknown."""
-        return OPEN if self._callers is None else Guard(await present_caller(self._callers))
-
-    async def _require_agent(self, level: Level) -> None:
-        """Raises ``PermissionDenied`` if the present request may not read or change the agent itself."""
-        (await self._guard()).require(Resource.AGENT, level, self._driver.state.node.name)
 
     def _token(self, in_body: str) -> str:
         """Returns the token to store with a registration: that of the request, else ``in_body``. The agent's default token is not stored,

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 
 import httpx
@@ -17,10 +19,11 @@ from tests.support.waiting import eventually
 from .defaults import SOON_S, STABLE_LEADER
 from .http import PLAIN, Api
 from .names import Resolver
-from .program import prepared_rostra
+from .program import Program, prepared_rostra
 from .running import Running
 
 ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
+FIVE: Final = ("gossip", "consensus", "catalog", "dns", "gateway")
 HOST: Final = "127.0.0.1"
 TRUSTING: Final = "-hcl=gossip_lan { suspicion_mult = 600 } gossip_wan { suspicion_mult = 600 }"
 """For dev agents that join each other. Without it, a member that gets no processor for 0.4 s has failed; with it, after a minute."""
@@ -155,6 +158,23 @@ def dev_agent(folder: Path, *flags: str, node: str = "solo", token: str = "") ->
     deployment = Deployment(folder, node, ports, {"agent": ["agent", "-dev", f"-node={node}", *ports.flags(), *flags]})
     deployment.api.act_for(token)
     return deployment
+
+
+@contextmanager
+def dev_services(folder, program: Program | None = None, node="laptop"):
+    """The five ``rostra ROLE -dev`` commands, not started yet. They keep their default ports, on a loopback address of their own."""
+    host = "127.83.{}.{}".format(*divmod(free_port(), 256))
+    ports = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
+    services = Deployment(folder, node, ports, {role: [role, "-dev"] for role in reversed(FIVE)}, address=host, client_host=host)
+    program = program or services.program
+    with TemporaryDirectory(dir="/tmp") as scratch:  # short enough for socket paths
+        variables = {"ROSTRA_BIND_ADDR": host, "ROSTRA_CLIENT_ADDR": host, "ROSTRA_NODE_NAME": node, "TMPDIR": scratch}
+        services.program = replace(program, environment={**program.environment, **variables})
+        services.data = Path(scratch)
+        try:
+            yield services
+        finally:
+            services.stop()
 
 
 @contextmanager

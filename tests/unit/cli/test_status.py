@@ -100,3 +100,12 @@ def test_a_script_finds_the_roles_under_either_label(rostra, agent, monkeypatch,
     agent.answers[PATH] = status("critical") | {"verdicts": verdicts}
     rows = [line for label in labels for line in (f"{label:12}  critical  dns is down.", f"{'':24}To do: Start it.")]
     assert rostra("status").out.splitlines()[3:] == [*rows, "certificates  passing   None expires."]
+
+
+@pytest.mark.parametrize("is_reachable", [True, False])
+def test_in_a_pipe_the_services_row_is_aligned_and_repeats_no_details(rostra, agent, is_reachable):
+    agent.answers[PATH] = status("passing") | {"verdicts": [{"subject": "services", "state": "passing", "text": "All run.", "advice": ""}]}
+    state, flags = ("passing", []) if is_reachable else ("critical", ["-http-addr=127.0.0.1:1"])
+    header, services, roles, *_ = rostra("status", *flags).out.splitlines()[2:]
+    assert services.split() == ["services", state, "See", "roles."]
+    assert header.index("State") == services.index(state) == roles.index(state)

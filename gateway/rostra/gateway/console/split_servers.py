@@ -25,11 +25,11 @@ def of_older_agents(members: Sequence[Member], datacenter: str) -> Verdict | Non
 
 
 def of_disks(of_local: Mapping[str, Any] | None, processes: Sequence[NodeProcess]) -> Verdict:
-    """Judges the disk of the log, and that of the role local, which is the one of ``/v1/agent/host``."""
+    """Judges the disk of the log, and that of ``/v1/agent/host``: the disk of the role local, or else of the gateway."""
     consensus = next((each for each in processes if "consensus" in each.roles), None)
     if consensus is None or (disk := consensus.disk) is None:
         return of_disk(of_local)
-    hosts = {each.host for each in processes if "local" in each.roles}
+    hosts = {each.host for each in processes if "local" in each.roles} or {each.host for each in processes if "gateway" in each.roles}
     if of_local and (of_local["path"], of_local["total"], hosts) == (disk.path, disk.total_bytes, {consensus.host}):
         return of_disk(of_local)
     if not consensus.state.is_up:

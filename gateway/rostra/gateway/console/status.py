@@ -125,7 +125,10 @@ class Status(Subject):
 
     async def _of_servers(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
         cluster = await self._situation.cluster_of(request, await members)
-        return verdicts.of_servers(cluster, self._backends.unreached(), is_secure=self._settings.is_secure_cluster)
+        has_consensus = any("consensus" in each.roles and "gossip" not in each.roles for each in self._backends.processes())
+        return verdicts.of_servers(
+            cluster, self._backends.unreached(), is_secure=self._settings.is_secure_cluster, has_consensus=has_consensus
+        )
 
     async def _of_runners(self, request: Request, connected: list[ConnectedReplica]) -> dict[str, Verdict | None]:
         """The verdicts about nodes without an agent, by subject. Most clusters have none. Another verdict reports a server outage.

@@ -31,6 +31,11 @@ ON_ETCD: Final = "The log is on etcd."
 CHECK_ETCD: Final = (
     "Check that etcd is healthy, has space, and accepts the servers' credentials: etcdctl endpoint status. A server's log shows the cause."
 )
+WITHOUT_LOCAL: Final = "To register services and run health checks on this node, also start rostra local."
+BOOTSTRAP: Final = (
+    "Start gossip with -server. For a new cluster, gossip and consensus also need -bootstrap or -bootstrap-expect; "
+    "for an existing one, gossip needs -retry-join."
+)
 SET_MIN_QUORUM: Final = "rostra operator autopilot set-config -min-quorum"
 
 
@@ -75,13 +80,14 @@ def unanswered(reason: str) -> Verdict:
     return Verdict(State.UNKNOWN, f"The query failed: {reason}.", "Fix the other problems first, then try again.")
 
 
-def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False) -> Verdict:
+def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_consensus: bool = False) -> Verdict:
     """``cluster`` is a result of the module ``cluster``. ``unreached`` says why this node reaches no server; empty: it reaches one."""
     state = State(cluster["state"])
     text = " ".join([cluster["text"], *(f"{_with_role(reason)}." for reason in cluster["reasons"])])
     if state is State.CRITICAL and unreached:
         if cluster["members_known"] and not cluster["voters"]:
             advice = "Join the cluster: rostra join ADDRESS. If that fails, the agent log shows the cause: the address, or the gossip key."
+            advice = BOOTSTRAP if has_consensus else advice
         else:
             advice = (
                 "Check that a server and its catalog are running, that its port is reachable, and that this node's certificate is valid."
@@ -140,7 +146,8 @@ def of_services(processes: Sequence[NodeProcess]) -> Verdict:
     if unknown := [each for each in processes if each.state is not ProcessState.RUNNING]:
         return Verdict(State.UNKNOWN, _states(unknown), "Try again in a few seconds.")
     count = f"{len(processes)} processes" if len(processes) > 1 else "one process"
-    return Verdict(State.PASSING, f"All run, in {count}.")
+    lacks_local = "gossip" in served and "local" not in served
+    return Verdict(State.PASSING, f"All run, in {count}." + (f" {WITHOUT_LOCAL}" if lacks_local else ""))
 
 
 def _states(processes: Sequence[NodeProcess]) -> str:

@@ -24,8 +24,7 @@ from rostra.agent.vitals import lag_of_datacenters
 from rostra.agent.watch_gateway import WatchGateway
 from rostra.common.first_use import made_at_first_use
 from rostra.common.listening import UNIX
-from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
-from rostra.common.model.servers import consul_service, tagged_addresses
+from rostra.common.model.servers import consul_service
 from rostra.common.model.wan_addresses import with_wan_addresses
 from rostra.common.part import Part
 from rostra.common.role_clients.access import AccessClient
@@ -229,21 +228,13 @@ def _build_local(assembly: Assembly) -> None:
     settings, identity = assembly.settings, assembly.identity
     assert assembly.hub is not None
     assert assembly.servers is not None
-    node = Node(
-        name=identity.name,
-        address=identity.address,
-        id=identity.id,
-        tagged_addresses=tagged_addresses(identity.address, identity.wan_address) | settings.addresses.tagged,
-        meta={**NO_SEGMENT, **settings.identity.node_meta},
-        locality=locality_of(settings.identity.region, settings.identity.zone),
-    )
     own = assembly.wiring.certificates.internal_rpc or assembly.wiring.certificates.https
     reader = LimitedReader(assembly.hub, assembly.hub.callers, TOKEN.get) if settings.acl.enabled else assembly.hub
     external = None
     if settings.external_checks.enabled:  # its token counts even if this agent has no acl block
         external = _external_checks(assembly, LimitedReader(assembly.hub, assembly.hub.callers, TOKEN.get))
     role = LocalRole(
-        node=node,
+        node=assembly.node_record(),
         own=[consul_service(settings.ports.server)] if identity.server else [],
         settings=LocalSettings(
             folder=assembly.path / "local" if assembly.path is not None else None,
@@ -452,6 +443,10 @@ def _build_gateway(assembly: Assembly) -> GatewayRole:
 
     if not assembly.wiring.is_here("dns"):
         _build_dns(assembly)
+    if assembly.settings.roles.may_lack_local and assembly.replica is None:
+        from rostra.agent.layout.without_local import build_stand_in
+
+        build_stand_in(assembly)
     role = _gateway_role(assembly)
     assignments = _build_xds(assembly)
     assert assembly.hub is not None

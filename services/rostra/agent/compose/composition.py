@@ -182,7 +182,7 @@ def _build_raft(assembly: Assembly) -> ConsensusRole:
         identity,
         ConsensusSettings(
             timing=scaled_timing(settings.server.raft_multiplier),
-            folder=assembly.path / "consensus" if assembly.path is not None else None,
+            folder=assembly.path / "consensus" if assembly.path is not None and not settings.dev else None,
             expect=settings.server.voters_expected,
             looks_first=bool(settings.join.start_join or settings.join.retry_join),
             was_admitted=settings.admission.is_on and not (began_from_file or settings.server.voters_expected),

@@ -28,6 +28,8 @@ def build_node(assembly: Assembly) -> None:
     """Must be called before the roles are built: the link then starts before them, and stops after them."""
     settings, wiring = assembly.settings, assembly.wiring
     door = assembly.folder.socket(settings.roles.run[0]) if assembly.folder is not None else ""
+    if door and settings.roles.dev_dir:
+        door = settings.roles.dev_addr
     own = OwnProcess(settings, door, assembly.control, assembly.tokens)
     if not wiring.reaches("gossip") or WORKER_VARIABLE in os.environ:
         assembly.control.node = Node(own, lambda: [own.describe()], None)
@@ -65,7 +67,13 @@ def layout_parts(assembly: Assembly, given: Collection[str], *, knows_node: bool
         parts.append(consensus.build_fitness(assembly.gossip()))
     if assembly.identity.server and (wiring.is_here("consensus") or wiring.is_here("gossip")):
         parts += _role_links(assembly)
-    if wiring.is_here("consensus") and not wiring.is_here("local") and assembly.path is not None and not settings.etcd.is_on:
+    if settings.admission.is_on and wiring.is_here("gossip") and not wiring.is_here("local"):
+        from rostra.agent.layout.node_record import NodeRecord
+
+        parts.append(record := NodeRecord(assembly))
+        assembly.measures["unsynced"] = record.lag
+    stores_log = wiring.is_here("consensus") and not (settings.dev or settings.etcd.is_on)
+    if stores_log and not wiring.is_here("local") and assembly.path is not None:
         from rostra.agent.layout.log_disk import LogDisk
 
         parts.append(LogDisk(assembly.control.node.own, assembly.path))

@@ -72,6 +72,7 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
 def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfig:
     gossip, join = settings.gossip, settings.join
     networks = within(gossip.lan_allowed_cidrs)
+    is_enough = identity.server and settings.server.voters_expected == 1
     return PoolConfig(
         pool="lan",
         name=identity.name,
@@ -87,10 +88,10 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         admit=every(same_datacenter(identity.datacenter), from_networks(networks)),
         networks=networks,
         start_join=join.start_join,
-        retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max),
+        retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max, may_stay_alone=is_enough),
         storage=_storage("lan", settings, data),
         rejoins_after_leave=join.rejoin_after_leave,
-        place=Place(identity.datacenter, identity.server, is_enough=identity.server and settings.server.voters_expected == 1),
+        place=Place(identity.datacenter, identity.server, is_enough=is_enough),
     )
 
 
@@ -145,8 +146,8 @@ def _timing(profile: Timing, keys: GossipTiming, reconnect_timeout_s: float) -> 
     )
 
 
-def _retry(addresses: Sequence[str], interval_s: float, attempts: int) -> RetryJoin | None:
-    return RetryJoin(addresses, interval_s, attempts) if addresses else None
+def _retry(addresses: Sequence[str], interval_s: float, attempts: int, *, may_stay_alone: bool = False) -> RetryJoin | None:
+    return RetryJoin(addresses, interval_s, attempts, may_stay_alone) if addresses else None
 
 
 def _storage(pool: str, settings: Settings, data: Path | None) -> PoolStorage | None:

@@ -9,6 +9,8 @@ from typing import Final
 
 from rostra.agent.config.key import Key, Kind, Support
 from rostra.agent.config.keys import FLAGS, GROUPS
+from rostra.agent.config.replica import REFUSED_WITH_SERVERS
+from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.config.values import render
 from rostra.common.terminal import width
 
@@ -28,7 +30,7 @@ _PLACEHOLDERS = {
     Kind.TARGETS: "address",
 }
 
-_OF_ALL: Final = "config-* hcl auto-reload-config data-dir init invite* backup-key-file grpc-addr metrics-addr log-* syslog pid-file"
+_OF_ALL: Final = "config-* hcl auto-reload-config data-dir init invite* backup-key-file metrics-addr log-* syslog pid-file"
 _OF_ROLE: Final = {
     "gossip": "node* datacenter server server-port bootstrap* retry-* join* rejoin bind advertise* serf-* encrypt *-keyring-file init-from",
     "consensus": "gossip catalog bootstrap* bind server-port consensus-engine etcd-*",
@@ -39,21 +41,26 @@ _OF_ROLE: Final = {
 }
 """Patterns for the flags that each role uses."""
 _CONNECTING: Final = {
-    "gossip": "retry-join advertise grpc-addr data-dir init-from node-key-file node invite-file",
-    "consensus": "gossip catalog advertise grpc-addr data-dir init-from node-key-file node",
-    "catalog": "gossip consensus advertise grpc-addr data-dir init-from node-key-file node",
+    "gossip": "dev server bootstrap bind retry-join advertise grpc-addr data-dir init-from node-key-file node invite-file",
+    "consensus": "dev bootstrap bind gossip catalog advertise grpc-addr data-dir init-from node-key-file node",
+    "catalog": "dev gossip consensus advertise grpc-addr data-dir init-from node-key-file node",
     "local": "gossip consensus catalog grpc-addr data-dir init-from node-key-file node",
-    "dns": "servers invite-file client catalog gossip data-dir",
-    "gateway": "servers invite-file client catalog gossip local data-dir",
+    "dns": "dev servers invite-file client catalog gossip data-dir",
+    "gateway": "dev servers invite-file client catalog gossip local data-dir",
 }
 """The flags that connect each role to the others, in the order of its help."""
+_ON_ONE_HOST: Final = {
+    "gossip": "-server -bootstrap -bind 127.0.0.1 -data-dir data",
+    "consensus": "-bootstrap -bind 127.0.0.1 -data-dir data",
+}
 _ON_OWN_HOST: Final = {
-    "gossip": "-retry-join PEER -grpc-addr IP:8503 -data-dir d",
-    "consensus": "-gossip A:8503 -catalog C:8503 -advertise IP -grpc-addr IP:8503 -data-dir d",
-    "catalog": "-gossip A:8503 -consensus B:8503 -advertise IP -grpc-addr IP:8503 -data-dir d",
-    "local": "-gossip A:8503 -consensus B:8503 -catalog C:8503 -grpc-addr IP:8503 -data-dir d",
-    "dns": "-servers SERVER,SERVER,SERVER -client 0.0.0.0",
-    "gateway": "-servers SERVER,SERVER,SERVER -client 0.0.0.0",
+    "gossip": "-server -bootstrap -advertise GOSSIP -grpc-addr GOSSIP:8503 -data-dir data",
+    "consensus": "-bootstrap -advertise CONSENSUS -grpc-addr CONSENSUS:8503 -data-dir data \\\n"
+    "    -gossip GOSSIP:8503 -catalog CATALOG:8503",
+    "catalog": "-advertise CATALOG -grpc-addr CATALOG:8503 -data-dir data \\\n    -gossip GOSSIP:8503 -consensus CONSENSUS:8503",
+    "local": "-grpc-addr LOCAL:8503 -data-dir data \\\n    -gossip GOSSIP:8503 -consensus CONSENSUS:8503 -catalog CATALOG:8503",
+    "dns": "-servers CONSENSUS -client 0.0.0.0",
+    "gateway": "-servers CONSENSUS -client 0.0.0.0",
 }
 
 
@@ -65,7 +72,7 @@ def help_text(role: str | None = None) -> str:
         groups.append(("Consul's flags that have no effect here, or are refused", idle))
     else:
         groups = _groups_of(role, groups)
-    sections = ["\n\n".join([title, *map(_entry, keys)]) for title, keys in groups if keys]
+    sections = ["\n\n".join([title, *(_entry(key, role) for key in keys)]) for title, keys in groups if keys]
     return "\n\n\n".join([_introduction(role), *sections]) + "\n"
 
 
@@ -96,19 +103,29 @@ def _introduction(role: str | None) -> str:
         ]
     else:
         paragraphs = [
-            filled(f"Runs the role {role} alone until it is interrupted. On a separate host:"),
+            filled(
+                f"Runs only the {role} service. A server consists of gossip, consensus, catalog, dns and gateway, which start in any "
+                "order. The optional local service runs the node's health checks."
+            ),
+            *(() if role == "local" else (filled("For development, start each of the five with -dev:"), f"  {command} -dev")),
+            filled("For a durable server on one host, give all of them the same data directory:"),
+            f"  {command} {_ON_ONE_HOST.get(role, '-data-dir data')}",
+            filled(
+                "With a host for each service, replace the names in capitals with the hosts' IP addresses. This example needs a trusted "
+                "network; docs/guides/operate/hosts.md sets up a secure cluster."
+            ),
             f"  {command} {_ON_OWN_HOST[role]}",
-            filled("Beside the other roles of its node, which use the same data directory:"),
-            f"  {command} -data-dir d",
-            filled("These are the flags that it uses. It accepts all flags that rostra agent -h shows, except -roles."),
+            filled("The service uses the flags below. It can share its configuration files with the other services."),
         ]
     return "\n\n".join([f"Usage: {command} [flags]", *paragraphs])
 
 
-def _entry(key: Key) -> str:
+def _entry(key: Key, role: str | None) -> str:
     """One flag: how it is written, what it does, whether it does it yet, and where else it can be set."""
     value = "" if key.kind is Kind.BOOL else f" <{_PLACEHOLDERS.get(key.kind, key.kind.value)}>"
     sentences = [key.help]
+    if role in WITHOUT_DOOR and (key.path in REFUSED_WITH_SERVERS or key is FLAGS["dev"]):
+        sentences.append("Not with -servers.")
     if key.deprecated:
         sentences.append(f"Deprecated: use {key.deprecated}.")
     if key.support is not Support.WORKS:

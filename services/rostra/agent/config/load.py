@@ -18,6 +18,7 @@ from rostra.agent.config.files import READERS, list_files, read_files, read_frag
 from rostra.agent.config.flags import read_flags, read_variables, split_flags, split_variables, values_of
 from rostra.agent.config.key import Value
 from rostra.agent.config.keys import FLAGS, SETTINGS
+from rostra.agent.config.layouts.dev_node import settle_dev_node
 from rostra.agent.config.layouts.node_key import settle_node_key
 from rostra.agent.config.merged import Merged, merge
 from rostra.agent.config.network import settle_addresses
@@ -141,6 +142,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     settle_replica(merged, role, machine, diagnostics, is_dev=is_dev)
     admitted = settle_admission(merged, diagnostics, is_dev=is_dev)
     settle_roles(merged, role, diagnostics)
+    dev_dir, dev_addr = settle_dev_node(merged, role, diagnostics, is_dev=is_dev)
     admitted = settle_node_key(merged, admitted, diagnostics)
     settle_etcd(merged, diagnostics, is_admitted=admitted.founds is not None)
     settle_kubernetes(merged, diagnostics)
@@ -148,7 +150,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     check_agentless(merged, diagnostics)
     settle_data_dir(merged, role, diagnostics, is_dev=is_dev)
     voters_expected = settle_server(merged, diagnostics, is_dev=is_dev, founds=admitted.founds)
-    by_gossip = settle_upstreams(merged, role, diagnostics)
+    by_gossip = settle_upstreams(merged, role, dev_dir or merged.values["data_dir"], diagnostics, is_dev=is_dev)
     check_doors(merged, role, diagnostics, is_dev=is_dev)
     settle_identity(merged, machine, diagnostics)
     settle_domains(merged, diagnostics)
@@ -178,6 +180,9 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
         "server.heartbeat_timeout_s": heartbeat * multiplier,
         "server.election_timeout_s": election * multiplier,
         "roles.catalog_by_gossip": by_gossip,
+        "roles.may_lack_local": "local" not in merged.values["roles"] and "upstreams.local" not in merged.given,
+        "roles.dev_dir": dev_dir,
+        "roles.dev_addr": dev_addr,
         "addresses.tagged": tagged,
         "watches": settle_watches(merged, diagnostics),
         **public_grpc,

@@ -21,7 +21,7 @@ _PER_CLIENT: Final = ("limits.http_max_conns_per_client", "limits.http_max_watch
 _NO_SERVER: Final = "a replica is no server"
 _NO_GOSSIP: Final = "a replica joins no gossip"
 _NO_NODE: Final = "a replica belongs to no node"
-_REFUSED: Final = {
+REFUSED_WITH_SERVERS: Final = {
     "server": _NO_SERVER,
     "init": _NO_SERVER,
     "init_from": f"{_NO_SERVER}, and gets its certificate with -invite-file",
@@ -51,7 +51,7 @@ def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnosti
         )
         merged.derive("servers", (), origin)
         return
-    for path, why in _REFUSED.items():
+    for path, why in REFUSED_WITH_SERVERS.items():
         if values[path]:
             diagnostics.problem(merged.origin(path), f"{path} contradicts -servers: {why}")
             merged.derive(path, type(values[path])(), origin)

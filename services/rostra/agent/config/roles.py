@@ -13,14 +13,15 @@ NEEDS: Mapping[str, tuple[str, ...]] = {
     "consensus": ("gossip",),
     "catalog": ("consensus", "gossip"),
     "dns": ("catalog",),
-    "gateway": ("catalog", "gossip", "local"),
+    "gateway": ("catalog", "gossip"),
     "local": ("catalog", "gossip"),
 }
 """The roles that each role requires. A gateway that belongs to no node requires only a catalog."""
 
-WANTS: Mapping[str, tuple[str, ...]] = {"dns": ("gossip",), "consensus": ("catalog",), "local": ("consensus",)}
+WANTS: Mapping[str, tuple[str, ...]] = {"dns": ("gossip",), "consensus": ("catalog",), "local": ("consensus",), "gateway": ("local",)}
 """Roles that a role uses if they are available. dns gets the node identity from gossip; on an edge host without gossip, the configuration
-has it. consensus forwards client agents from its port 8300 to the catalog. local uses consensus so that a server can leave Raft."""
+has it. consensus forwards client agents from its port 8300 to the catalog. local uses consensus so that a server can leave Raft.
+The gateway passes services and checks to local."""
 
 CLIENT_ROLES = ("gossip", "dns", "gateway", "local")
 SERVER_ROLES = frozenset({"consensus", "catalog"})
@@ -48,8 +49,8 @@ def settle_roles(merged: Merged, role: str | None, diagnostics: Diagnostics) -> 
         diagnostics.problem(merged.origin("roles"), "the role consensus is for servers: add -server")
 
 
-def settle_upstreams(merged: Merged, role: str | None, diagnostics: Diagnostics) -> bool:
-    """Decides the address of every upstream: the configured one, or a socket in the data folder. Returns whether the catalogs are found by
+def settle_upstreams(merged: Merged, role: str | None, directory: str, diagnostics: Diagnostics, *, is_dev: bool) -> bool:
+    """Decides the address of every upstream: the configured one, or a socket in ``directory``. Returns whether the catalogs are found by
     gossip instead. A single role needs no ``-server``, so only gossip can tell it that its node is a client (``Wiring.use_servers``)."""
     if merged.values["servers"] or "servers" in diagnostics.bad_paths:
         return True
@@ -63,37 +64,38 @@ def settle_upstreams(merged: Merged, role: str | None, diagnostics: Diagnostics)
         for upstream in NEEDS[name]:
             if upstream not in here:
                 needed.setdefault(upstream, name)
-    if WITHOUT_DOOR.issuperset(here) and not any(merged.values[path] for path in ("data_dir", "upstreams.gossip", "upstreams.local")):
+    if WITHOUT_DOOR.issuperset(here) and not (directory or merged.values["upstreams.gossip"] or merged.values["upstreams.local"]):
         if not merged.values["upstreams.catalog"] and not {"upstreams.catalog", "data_dir"} & diagnostics.bad_paths:
-            diagnostics.problem("-catalog", f"{_lacks(needed['catalog'], 'catalog')}; or run a replica with -servers")
+            problem = _lacks(needed["catalog"], "catalog", is_dev=is_dev)
+            diagnostics.problem("-catalog", problem if is_dev else f"{problem}; or run a replica with -servers")
         return False
-    _settle_wants(merged, here)
+    _settle_wants(merged, here, directory)
     is_client_agent = role is None and not merged.values["server"]
     by_gossip = is_client_agent and "catalog" in needed and not merged.values["upstreams.catalog"]
     by_gossip = by_gossip and ("gossip" in here or "gossip" in needed or bool(merged.values["upstreams.gossip"]))
-    data_dir = merged.values["data_dir"]
     for upstream, name in needed.items():
         path = f"upstreams.{upstream}"
         if merged.values[path] or path in diagnostics.bad_paths or (by_gossip and upstream == "catalog"):
             continue
-        if data_dir:
-            merged.derive(path, (SOCKET.format(data_dir=data_dir.rstrip("/") or "/", role=upstream),), merged.origins["data_dir"])
+        if directory:
+            merged.derive(path, (SOCKET.format(data_dir=directory.rstrip("/") or "/", role=upstream),), merged.origins["data_dir"])
         elif "data_dir" not in diagnostics.bad_paths:
-            diagnostics.problem(f"-{upstream}", _lacks(name, upstream))
+            diagnostics.problem(f"-{upstream}", _lacks(name, upstream, is_dev=is_dev))
     return by_gossip
 
 
-def _lacks(role: str, upstream: str) -> str:
-    advice = f"specify its address with -{upstream}, or the directory of its socket with -data-dir"
+def _lacks(role: str, upstream: str, *, is_dev: bool) -> str:
+    advice = f"specify its address with -{upstream}"
+    if not is_dev:  # which ignores -data-dir
+        advice += ", or the directory of its socket with -data-dir"
     return f"the role {role} needs {upstream}, which does not run in this process: {advice}"
 
 
-def _settle_wants(merged: Merged, here: set[str]) -> None:
-    data_dir = merged.values["data_dir"]
+def _settle_wants(merged: Merged, here: set[str], directory: str) -> None:
     wanted = {upstream for name in merged.values["roles"] for upstream in WANTS.get(name, ())}
     for upstream in wanted - here:
-        if data_dir and not merged.values[f"upstreams.{upstream}"]:
-            socket = SOCKET.format(data_dir=data_dir.rstrip("/") or "/", role=upstream)
+        if directory and not merged.values[f"upstreams.{upstream}"]:
+            socket = SOCKET.format(data_dir=directory.rstrip("/") or "/", role=upstream)
             merged.derive(f"upstreams.{upstream}", (socket,), merged.origins["data_dir"])
 
 

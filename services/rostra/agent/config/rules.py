@@ -252,6 +252,11 @@ def _check_first_election(merged: Merged, expected: int, diagnostics: Diagnostic
         diagnostics.warn(origin, f"{expected} servers survive no more failures than {expected - 1}")
 
 
+def has_room_for_sockets(directory: str) -> bool:
+    """Whether the paths of the roles' sockets in this directory are short enough."""
+    return len(f"{directory}{_LONGEST_SOCKET}".encode()) <= SOCKET_PATH_MAX
+
+
 def settle_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> None:
     """Decides the data folder. With ``-dev`` there is none; otherwise all roles that store data need it."""
     values = merged.values
@@ -264,7 +269,7 @@ def settle_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics, 
         return
     if values["data_dir"] and (own := own_folder(values["data_dir"])) != values["data_dir"]:
         merged.derive("data_dir", own, merged.origins["data_dir"])
-    if len(f"{values['data_dir']}{_LONGEST_SOCKET}".encode()) > SOCKET_PATH_MAX:
+    if not has_room_for_sockets(values["data_dir"]):
         room = SOCKET_PATH_MAX - len(_LONGEST_SOCKET)
         diagnostics.problem(merged.origin("data_dir"), f"data_dir: the path is too long for the sockets in it, at most {room} bytes")
     keepers = KEEPERS & set(values["roles"])

@@ -543,6 +543,12 @@ class Roles(Group, frozen=True):
     observer: bool
     servers: tuple[str, ...]
     """Where a replica looks for servers: addresses or names, each with or without the server port."""
+    may_lack_local: bool
+    """Whether the role local neither runs in this process nor has a configured address."""
+    dev_dir: str
+    """With ``rostra ROLE -dev``, the temporary directory that replaces the data directory. Otherwise empty."""
+    dev_addr: str
+    """With ``rostra ROLE -dev``, the default gRPC address of this process. Otherwise empty."""
 
     @property
     def is_replica(self) -> bool:

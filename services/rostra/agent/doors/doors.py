@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rostra.agent")
 
+ROLE_API: Final = "role API"
 ADVICE: Final = "use tls.internal_rpc with verify_incoming and verify_server_hostname"
 ROLE_KEEPALIVE_S: Final = (VANISHED_S, VANISHED_S)
 """For the role door of consensus. A catalog that has moved cannot attach until the stream from its old host has ended."""
@@ -52,7 +53,8 @@ def build_doors(assembly: Assembly) -> list[ProcessDoor]:
 
         doors.append(public_door(assembly, here))
     has_server_port = wiring.is_here("consensus") and settings.ports.server > 0
-    if has_server_port or settings.roles.grpc_addr:
+    has_dev_port = bool(settings.roles.dev_addr) and assembly.folder is not None
+    if has_server_port or has_dev_port or settings.roles.grpc_addr:
         rights = DoorRights(assembly)
         expected = CertificateNames.of(assembly.identity.datacenter, settings.dns.domain)
         names, own, members = PeerNames(wiring.certificates, expected), wiring.certificates.internal_rpc, None
@@ -70,11 +72,12 @@ def build_doors(assembly: Assembly) -> list[ProcessDoor]:
             if is_role_door and members is not None:
                 marked = _for_marks(assembly, partial(_may_mark, assembly, names), partial(members.before, listener=listener))
             return Door(
-                listener.value,
+                ROLE_API if is_role_door else listener.value,
                 [address],
                 members.before(served, listener, for_links) if members else served,
                 here,
                 credentials(own),
+                is_optional=is_role_door and has_dev_port,
                 keepalive_s=ROLE_KEEPALIVE_S if is_role_door and wiring.is_here("consensus") else KEEPALIVE_S,
                 recipient=recipient if is_role_door else Recipient(assembly.identity, ("gossip", "consensus", "catalog")),
                 marked=marked,
@@ -85,10 +88,14 @@ def build_doors(assembly: Assembly) -> list[ProcessDoor]:
             doors.append(door(Listener.SERVER_PORT, address, _server_port(assembly, names, rights)))
         if settings.roles.grpc_addr:
             doors.append(door(Listener.ROLE_DOOR, settings.roles.grpc_addr, _role_door_on_tcp(assembly, names, rights)))
+        if has_dev_port:
+            from rostra.agent.doors.dev_port import dev_port_methods
+
+            doors.append(door(Listener.ROLE_DOOR, settings.roles.dev_addr, dev_port_methods(assembly, rights)))
     if assembly.folder is not None:
         sockets = [assembly.folder.socket(role) for role in settings.roles.run]
         marked = _for_marks(assembly, lambda context: True)  # the file mode protects the sockets
-        doors.append(Door("role door", sockets, _for_agents(assembly, wiring.handlers), here, recipient=recipient, marked=marked))
+        doors.append(Door(ROLE_API, sockets, _for_agents(assembly, wiring.handlers), here, recipient=recipient, marked=marked))
     if settings.telemetry.metrics_addr:
         from rostra.agent.node.metrics_port import MetricsPort
 

@@ -55,7 +55,6 @@ def public_door(assembly: Assembly, here: Readiness) -> Door:
         ports=assembly.ports("gateway"),
         max_connections=int(open_files_limit() * GRPC_SHARE),
         keepalive_s=(settings.public_grpc.keepalive_interval_s, settings.public_grpc.keepalive_timeout_s),
-        unlisted=(CONSENSUS_SERVICE,),  # until version 0.6, only internal listeners listed it, and a program may rely on that
         explain_missing=explain_missing,
     )
 
@@ -73,7 +72,7 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
             assert servers is not None
             handlers.merge(_naming_client(forward(SERVICES_OF[role], cast("aio.Channel", ServerChannel(servers)), limit_s)))
             ready |= {f"rostra.v1.{service}": servers.is_known for service in SERVICES_OF[role]}
-        elif wiring.addresses(role):
+        elif wiring.addresses(role) or role in wiring.stand_ins:
             handlers.merge(_naming_client(forward(SERVICES_OF[role], wiring.held(role), limit_s)))
             ready |= readiness(SERVICES_OF[role], wiring.channel(role))
     if assembly.replica is not None and servers is not None:

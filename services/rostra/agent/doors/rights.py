@@ -52,12 +52,12 @@ class DoorRights:
     """Implements ``TokenRights``. Access control is on if this process or its catalog has it, so that a consensus process without the
     ``acl`` block does not open the cluster. Such a process watches its catalog between ``start`` and ``stop``."""
 
-    def __init__(self, assembly: Assembly) -> None:
+    def __init__(self, assembly: Assembly, *, is_known_on: bool = False) -> None:
         self._assembly = assembly
         self._acl = assembly.settings.acl
         self._watch: asyncio.Task[None] | None = None
         wiring = assembly.wiring
-        self._is_on = self._acl.enabled
+        self._is_on = is_known_on or self._acl.enabled
         self.may_change = not self._is_on and wiring.is_here("consensus") and not wiring.is_here("catalog") and wiring.reaches("catalog")
         self._note = assembly.path / NOTE if assembly.path is not None else None
         if self.may_change and self._note is not None:

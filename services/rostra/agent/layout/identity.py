@@ -43,6 +43,9 @@ AGAIN_S: Final = 0.25
 WAIT_S: Final = 3.0
 """Gossip gets this time to start too. The node may have a new address, and the process would then start twice."""
 WARN_S: Final = 30.0
+START_GOSSIP: Final = (
+    "start gossip; if it has another data directory, start it with -grpc-addr, and pass that address to this process as -gossip"
+)
 STALE_NAME_S: Final = 15.0
 """A name may lead to the wrong process for this long, because hosts that restart together can swap their addresses."""
 
@@ -107,16 +110,13 @@ class NodeIdentity(Part):
                     log.warning("gossip does not answer: this process starts without it", extra={**about, "node": facts.identity.name})
                     self._facts = facts
                     return facts
-                if clock() - warned_at >= WARN_S:
-                    warned_at = clock()
-                    advice = (
-                        "start gossip; if it has another data directory, start it with -grpc-addr, and pass that address to this process "
-                        "as -gossip"
-                    )
-                    level = logging.INFO if warned_at - began < WARN_S else logging.WARNING  # gossip may only be slow to start
-                    log.log(level, "waiting for gossip", extra={**about, "advice": advice})
                 if catch_up is not None:
                     await catch_up.after_failure()
+            if clock() - warned_at >= WARN_S:
+                warned_at = clock()
+                level = logging.INFO if warned_at - began < WARN_S else logging.WARNING  # gossip may only be slow to start
+                fields = {"advice": "run rostra gossip -dev"} if self._settings.roles.dev_dir else {**about, "advice": START_GOSSIP}
+                log.log(level, "waiting for gossip", extra=fields)
             await asyncio.sleep(AGAIN_S)
         if contradiction := self._contradiction(self._facts.identity):
             reached = f"-gossip {self._settings.roles.gossip[0]} leads to {describe_node(self._facts.identity)}"

@@ -11,9 +11,9 @@ from rostra.agent.assembly import Assembly
 from rostra.agent.config.roles import NEEDS, WANTS
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout.identity import ANSWER_S, WARN_S
+from rostra.agent.node.roster import tcp_address
 from rostra.agent.vitals import PATIENCE_S
 from rostra.common.disk_threads import on_disk
-from rostra.common.listening import UNIX
 from rostra.common.model.addresses import reachable_ip, same_host
 from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
@@ -43,14 +43,32 @@ class MissingFlags(Part):
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
         warn_at = clock() + PATIENCE_S
+        if self._assembly.wiring.is_here("consensus") and not self._assembly.identity.server:
+            log.warning("this node is not a server", extra={"advice": "start its gossip process with -server"})
+        announced: set[str] = set()
         while self._sought or self._lacks_cluster():
-            for role in tuple(self._sought):
+            for role in self._expected():
                 await self._seek(role)
+                if role in self._sought and role not in announced:
+                    announced.add(role)
+                    log.info("waiting for %s", role, extra={"advice": self._how_to_reach(role)})
             if clock() >= warn_at:
                 warn_at = clock() + WARN_S
                 self._warn()
             await next_round()
         await asyncio.Event().wait()  # a part that returns stops the process
+
+    def _expected(self) -> list[str]:
+        """Returns the sought roles, except a local role that is not deployed."""
+        assembly = self._assembly
+        has_local = not assembly.settings.roles.may_lack_local or any("local" in each.roles for each in assembly.control.node.listed())
+        return [role for role in self._sought if role != "local" or has_local]
+
+    def _how_to_reach(self, role: str) -> str:
+        if self._assembly.settings.roles.dev_dir:
+            return f"run rostra {role} -dev"
+        other = _running(self._assembly.control.node.listed()).get(role)
+        return _advice(role, other if other is not None and other.has_started else None)
 
     async def _seek(self, role: str) -> None:
         assembly = self._assembly
@@ -85,9 +103,8 @@ class MissingFlags(Part):
         return is_raft_apart and assembly.engine is not None and not assembly.engine.view.cluster_id
 
     def _warn(self) -> None:
-        running = _running(self._assembly.control.node.listed())
-        for role, reason in self._sought.items():
-            log.warning("waiting for %s", role, extra={"reason": reason, "advice": _advice(role, running.get(role))})
+        for role in self._expected():
+            log.warning("waiting for %s", role, extra={"reason": self._sought[role], "advice": self._how_to_reach(role)})
         if self._lacks_cluster():
             advice = (
                 "Check -retry-join on the gossip process. For a new cluster, gossip and consensus both need -bootstrap-expect or -bootstrap"
@@ -108,7 +125,6 @@ def _has_run_in(folder: Path, role: str) -> bool:
 def _advice(role: str, other: NodeProcess | None) -> str:
     if other is None:
         return f"Start {role}. If it has another data directory, start it with -grpc-addr, and pass that address to this process as -{role}"
-    if other.address.startswith(UNIX):
+    if not (address := tcp_address(other)):
         return f"Start {role} with -grpc-addr, and pass that address to this process as -{role}"
-    host, _, port = other.address.rpartition(":")
-    return f"Start this process with -{role} {host if reachable_ip(host.strip('[]')) else other.host}:{port}"
+    return f"Start this process with -{role} {address}"

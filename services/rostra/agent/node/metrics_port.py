@@ -9,15 +9,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import logging
-import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from rostra.agent.node.node import Node
 from rostra.agent.process import Role
+from rostra.common.listening import refusal
 from rostra.common.model.processes import ProcessState
 from rostra.common.rpc.time_slices import take_turn
 from rostra.common.sending import SendProgress
@@ -52,10 +51,10 @@ class _HttpPort(ABC):
         host, _, port = self._address.rpartition(":")
         try:
             self._server = await asyncio.start_server(self._serve, host.strip("[]") or "127.0.0.1", int(port), limit=MAX_HEAD_BYTES)
-        except (OSError, ValueError) as error:
-            reason = os.strerror(error.errno) if isinstance(error, OSError) and error.errno else error
-            kind = AddressTaken if isinstance(error, OSError) and error.errno == errno.EADDRINUSE else RostraError
-            raise kind(f"metrics port: cannot listen on {self._address}: {reason}") from None
+        except OSError as error:
+            raise refusal("metrics port", self._address, error) from None
+        except ValueError as error:
+            raise RostraError(f"metrics port: cannot listen on {self._address}: {error}") from None
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:

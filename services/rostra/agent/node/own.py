@@ -62,8 +62,6 @@ class OwnProcess:
         self.shared_metrics_address = ""
         self.secrets_epoch: Callable[[], int] | None = None
         """Set in a process that fetches the secrets for its own folder."""
-        self.needs_local = bool(settings.admission.node_key)
-        """Whether the node misses the role local before it has ever run. Without it, the servers do not believe this member."""
         self.waits_for = ""
         """Why the process is of no use yet, although its roles are ready."""
         self.disk: ProcessDisk | None = None

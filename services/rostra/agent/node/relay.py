@@ -116,8 +116,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._channel_to = channel_to
         self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         self._stored = _read(folder / FILE) if folder is not None else {}
-        needed = SERVER_ROLES | {"local"} if own.needs_local else SERVER_ROLES
-        expected = {role: self._stored.get(role) is True for role in self._elsewhere if role in self._stored or role in needed}
+        expected = {role: self._stored.get(role) is True for role in self._elsewhere if role in self._stored or role in SERVER_ROLES}
         self._roster = Roster(own.describe(), expected)
         with_port = [role for role in self._elsewhere if role == "consensus" or (role == "catalog" and admits)]
         hosts = self._stored.get(HOSTS)
@@ -298,7 +297,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 value = trouble_tag(troubles, len(value) - 1)
         announced, self._announced[pool] = self._announced[pool], tags
         if DOWN_TAG in tags and tags[DOWN_TAG] != announced.get(DOWN_TAG):
-            log.warning("this node lacks a role: the servers are told", extra={"roles": tags[DOWN_TAG]})
+            log.warning("a role of this node is down", extra={"roles": tags[DOWN_TAG]})
 
     def _role_states(self) -> dict[str, str]:
         if not any(role in self._elsewhere and self._roster.has_lost(role) for role in ("consensus", "catalog")):

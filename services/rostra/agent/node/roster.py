@@ -11,8 +11,10 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.model.addresses import reachable_ip
 from rostra.common.model.processes import ProcessState
 from rostra.common.model.troubles import Trouble
+from rostra.common.rpc.targets import UNIX
 from rostra.errors import Busy
 from rostra.v1.processes_pb2 import NodeProcess
 
@@ -33,6 +35,14 @@ def troubles_of(process: NodeProcess) -> tuple[Trouble, ...]:
     """The troubles of a process. Those that it had before it ended or fell silent no longer count."""
     is_up = process.state in (ProcessState.RUNNING.value, ProcessState.WAITING.value)
     return tuple(Trouble(each.kind, each.about, each.details) for each in process.troubles) if is_up else ()
+
+
+def tcp_address(process: NodeProcess) -> str:
+    """Returns the address at which other hosts reach the process, or an empty string if it has only a socket."""
+    if not process.address or process.address.startswith(UNIX):
+        return ""
+    host, _, port = process.address.rpartition(":")
+    return f"{host if reachable_ip(host.strip('[]')) else process.host}:{port}"
 
 
 class _Entry(Struct):

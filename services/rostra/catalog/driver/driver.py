@@ -39,7 +39,7 @@ from rostra.common.role_clients.consensus import (
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.time_slices import TimeSlice
 from rostra.common.rpc.until_first_ends import run_until_first_ends
-from rostra.errors import BadRequest, RostraError, Unsupported
+from rostra.errors import BadRequest, RostraError, Unavailable, Unsupported
 from rostra.v1 import command_pb2
 from rostra.version import COMMAND_LEVEL
 from rostra.views.applied_index import AppliedIndex
@@ -131,7 +131,8 @@ class CatalogDriver:
             except RostraError as error:
                 problem = str(error)
                 if problem != last_problem:
-                    log.warning("not attached to consensus", extra={"reason": problem})
+                    is_starting = isinstance(error, Unavailable) and not self.cluster_id
+                    log.log(logging.INFO if is_starting else logging.WARNING, "not attached to consensus", extra={"reason": problem})
                 last_problem = problem
             if self.attached:
                 last_problem = ""

@@ -137,14 +137,14 @@ def _reason(row: Row) -> str:
     return UNKNOWN if row["dns"] is None else str(row["dns"]["reason"])
 
 
-def _about_runs(row: Row) -> list[str]:
-    """Says who runs the checks that are defined in the catalog, or why no agent does. Older servers do not tell."""
+def _about_runs(row: Row, shown: str = "") -> list[str]:
+    """Says who runs the checks that are defined in the catalog, or why no agent does. Omits a reason that is in ``shown``."""
     names: dict[tuple[str, str], list[str]] = {}
     for check in row["checks"]:
         if who := "no agent" if check.get("not_run") else check.get("runner"):
             names.setdefault((who, first_line(check.get("not_run_reason", ""))), []).append(f'"{check["name"] or check["id"]}"')
     notes = [
-        f"{who} runs {'the check' if len(checks) == 1 else 'the checks'} {', '.join(checks)}{reason and f' ({reason})'}"
+        f"{who} runs {'the check' if len(checks) == 1 else 'the checks'} {', '.join(checks)}{'' if reason in shown else f' ({reason})'}"
         for (who, reason), checks in names.items()
     ]
     return [*notes, "rostra sends no pings for external-probe"] if row.get("not_pinged") else notes
@@ -157,7 +157,7 @@ def _cells(row: Row, now_ms: int) -> list[str]:
     since = f"{clock(since_ms)} ({duration(now_ms - since_ms)})" if since_ms else ""
     in_dns = ("partly" if reason else "yes") if _is_answered(row) else UNKNOWN if reason == UNKNOWN else "no"
     text = _state(check, reason) if check else REASONS[reason].format(detail=detail) if reason in REASONS else reason or row["state"]
-    text = "; ".join([text, *_about_runs(row)])
+    text = "; ".join([text, *_about_runs(row, text)])
     host = f"[{row['address']}]" if ":" in row["address"] else row["address"]
     node = row["node"] if any(check["id"] == MEMBER_CHECK for check in row["checks"]) else f"{row['node']} (no agent)"
     return [row["id"], node, f"{host}:{row['port']}" if row["port"] else host, in_dns, since, text]

@@ -125,6 +125,8 @@ def _write_all(folder: str, files: Mapping[str, str]) -> None:
 
 def _next_steps(folder: str, cluster: ClusterFile) -> str:
     join = "" if cluster.servers else " -retry-join SERVER"
+    count = len(cluster.servers) or 3
+    copy = "the server only, and start it" if count == 1 else f"the {count} servers only, and start them in any order"
     backups = (
         "Store backup.key securely, away from the servers: backups cannot be restored without it."
         if cluster.heritage.seal_to
@@ -133,8 +135,8 @@ def _next_steps(folder: str, cluster: ClusterFile) -> str:
     return f"""\
 Wrote the secrets of a new cluster to {folder}
 
-Copy cluster.json to the three servers only. Start the servers in any order:
-    rostra agent -init-from cluster.json -bootstrap-expect 3{join} -data-dir /var/lib/rostra -ui -https-bind 0.0.0.0 -https-port 8501
+Copy cluster.json to {copy}. -bootstrap-expect must be the total number of servers:
+    rostra agent -init-from cluster.json -bootstrap-expect {count}{join} -data-dir /var/lib/rostra -ui -https-bind 0.0.0.0 -https-port 8501
 Copy the invite file to each client, and start its agent:
     rostra agent -invite-file invite{join} -data-dir /var/lib/rostra
 To run commands on one of these machines, load the management token:

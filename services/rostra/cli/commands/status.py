@@ -35,14 +35,16 @@ COLOURS: Final = {
 SERVICES: Final = ("Service", "State", "Version", "PID", "Address")
 LABELS: Final = {"services": "roles"}
 """By subject, its name in the table, where that differs. A reader would take "services" for the registered ones. Scripts
-look for either name, so a pipe or a file gets the row under both."""
+look for either name, so a pipe or a file also gets a row under the subject. That row repeats the details only if they name a
+process that is down, which scripts for version 0.7 read there."""
 MOST_REPLICAS: Final = 20
-HEADINGS: Final = {"passing": "is well", "unknown": "may be well, but not everything is known"}
+HEADINGS: Final = {"passing": "is well", "unknown": "could not be fully checked"}
 NO_SERVER: Final = "no server answers"
 """A part of the refusal of an agent before version 0.5 that cannot look the token up."""
 UNKNOWN_PATH: Final = (404, 501)
 
 Status = Mapping[str, Any]
+Rows = Sequence[Sequence[str]]
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -127,13 +129,15 @@ def _show(status: Status) -> None:
     left = max(len("Subject"), *(len(each["subject"]) for each in verdicts)) + len("critical") + 2 * len(GAP)
     room = max(TEXT_WIDTH_LEAST, width(WIDTH) - left)
     rows = [["Subject", "State", "Details"]]
-    renamed: list[tuple[str, slice]] = []
+    renamed: list[tuple[str, int, Rows]] = []
     for verdict in verdicts:
         first, *rest = _lines(verdict["text"], room) + (_lines(f"To do: {verdict['advice']}", room) if verdict["advice"] else [])
         label = LABELS.get(verdict["subject"], verdict["subject"])
+        details = [[label, verdict["state"], first], *(["", "", line] for line in rest)]
         if label != verdict["subject"]:
-            renamed.append((verdict["subject"], slice(len(rows), len(rows) + 1 + len(rest))))
-        rows += [[label, verdict["state"], first], *(["", "", line] for line in rest)]
+            names_process = status["node"] and verdict["state"] == "critical"
+            renamed.append((verdict["subject"], len(rows), details if names_process else [[label, verdict["state"], f"See {label}."]]))
+        rows += details
     if not status["node"]:
         rows.append(["others", "unknown", "Nothing else could be asked."])
     if sys.stdout.isatty():
@@ -147,13 +151,12 @@ def _show(status: Status) -> None:
         _show_replicas(status["replicas"], status["now_ms"])
 
 
-def _with_both_labels(rows: Sequence[Sequence[str]], renamed: Sequence[tuple[str, slice]]) -> str:
-    """Returns the table with a copy of each renamed verdict's rows under its subject. The copies do not widen the other rows."""
+def _with_both_labels(rows: Rows, renamed: Sequence[tuple[str, int, Rows]]) -> str:
+    """Returns the table with additional rows, each given by its subject, position and cells. They use the columns of the others."""
     lines = table(rows).split("\n")
-    for subject, span in reversed(renamed):
-        relabelled = list(rows)
-        relabelled[span.start] = [subject, *rows[span.start][1:]]
-        lines[span.start : span.start] = table(relabelled).split("\n")[span]
+    state_at, details_at = (lines[0].index(title) for title in rows[0][1:])
+    for subject, number, added in reversed(renamed):
+        lines[number:number] = [f"{label and subject:<{state_at - 1}} {state}".ljust(details_at) + text for label, state, text in added]
     return "\n".join(lines)
 
 

@@ -6,7 +6,7 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 import grpc
 from grpc import aio
@@ -22,35 +22,60 @@ READS: Final = ("Get", "List", "WaitFor", "Explain", "Find")
 T = TypeVar("T")
 
 
+class StandIn(NamedTuple):
+    """Serves the calls of an optional role while ``is_needed`` returns true."""
+
+    channel: aio.Channel
+    for_bytes: aio.Channel
+    """For forwarded calls, which have no serializers."""
+    is_needed: Callable[[], Awaitable[bool]]
+
+
 class HeldChannel:
     """The part of ``aio.Channel`` that stubs use. A call that the role has not begun is sent again, and so is a read that was lost. A write
     that was lost ends with ``UNKNOWN``. When the role has been away for ``hold_s``, calls fail at once."""
 
-    def __init__(self, channel: aio.Channel, role: str, hold_s: float) -> None:
+    def __init__(self, channel: aio.Channel, role: str, hold_s: float, stand_in: StandIn | None = None) -> None:
+        self._stand_in = stand_in
         self._channel = channel
         self._role = role
         self._hold_s = hold_s
         self._away_since = self._missed_at = -math.inf
 
     def unary_unary(self, path: str, **options: Any) -> Any:
-        method: Any = self._channel.unary_unary(path, **options)
+        choose = self._chooser(lambda channel: channel.unary_unary(path, **options), is_forwarded=not options)
         is_read = path.rpartition("/")[2].startswith(READS)
 
         async def call(request: Any, *, timeout: float = HOLD_S, **options: Any) -> Any:
             """A caller with a short time limit wants a quick answer, so it waits no longer than that."""
-            attempt = partial(method, request, timeout=timeout, **options)
+            attempt = partial(await choose(), request, timeout=timeout, **options)
             return await self._hold(attempt, is_read=is_read, at_most_s=timeout if timeout < HOLD_S else math.inf)
 
         return call
 
     def unary_stream(self, path: str, **options: Any) -> Any:
         """A stream waits until it has its first message. If it is lost later, its caller must open it again."""
-        method: Any = self._channel.unary_stream(path, **options)
+        choose = self._chooser(lambda channel: channel.unary_stream(path, **options), is_forwarded=not options)
         hold = partial(self._hold, is_read=not path.endswith("Transaction"))
-        return lambda request, **options: _Stream(partial(method, request, **options), hold)
+
+        async def begin(request: Any, **options: Any) -> Any:
+            return (await choose())(request, **options)
+
+        return lambda request, **options: _Stream(partial(begin, request, **options), hold)
 
     def stream_stream(self, path: str, **options: Any) -> Any:
         return self._channel.stream_stream(path, **options)
+
+    def _chooser(self, method_of: Callable[[aio.Channel], Any], *, is_forwarded: bool) -> Callable[[], Awaitable[Any]]:
+        """Returns a function that selects the method for one call: that of the role, or that of its stand-in."""
+        method, stand_in = method_of(self._channel), self._stand_in
+
+        async def choose() -> Any:
+            if stand_in is None or not await stand_in.is_needed():
+                return method
+            return method_of(stand_in.for_bytes if is_forwarded else stand_in.channel)
+
+        return choose
 
     async def _hold(self, attempt: Callable[[], Awaitable[T]], *, is_read: bool, at_most_s: float = math.inf) -> T:
         clock = asyncio.get_running_loop().time
@@ -91,7 +116,7 @@ def _is_lost(error: aio.AioRpcError) -> bool:
 class _Stream:
     """A call that begins when its answers are read."""
 
-    def __init__(self, begin: Callable[[], Any], hold: Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]) -> None:
+    def __init__(self, begin: Callable[[], Awaitable[Any]], hold: Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]) -> None:
         self._begin = begin
         self._hold = hold
         self._call: Any = None
@@ -107,5 +132,5 @@ class _Stream:
             answer = await self._call.read()
 
     async def _first(self) -> Any:
-        self._call = self._begin()
+        self._call = await self._begin()
         return await self._call.read()

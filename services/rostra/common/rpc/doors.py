@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import socket
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 import grpc
@@ -59,7 +59,7 @@ gRPC's default, after two hours."""
 
 
 class Door:
-    """One gRPC server. ``name`` is for operators, for example "gRPC port" or "role door of gossip"."""
+    """One gRPC server. ``name`` is for operators, for example "gRPC port" or "role API"."""
 
     def __init__(
         self,
@@ -76,15 +76,14 @@ class Door:
         max_connections: int = 0,
         keepalive_s: tuple[float, float] = KEEPALIVE_S,
         recipient: Recipient | None = None,
-        unlisted: Collection[str] = (),
         explain_missing: Callable[[str], str] | None = None,
         marked: Callable[[], Handlers] | None = None,
     ) -> None:
         """With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``. With
         ``is_optional``, a TCP address that another process uses only causes a warning. Connections beyond ``max_connections``, if that
         is not 0, are closed at once. ``is_public``: it is the gRPC port of the gateway. gRPC cannot take a socket of another process, so
-        it shares ``ports`` by ``SO_REUSEPORT``. With ``recipient``, calls that are meant for another process are refused. Reflection
-        describes the ``unlisted`` services only on request. ``explain_missing`` returns the error message for a path without a method.
+        it shares ``ports`` by ``SO_REUSEPORT``. With ``recipient``, calls that are meant for another process are refused.
+        ``explain_missing`` returns the error message for a path without a method.
         ``marked`` returns the only methods for calls with the mark of a link; without it, the mark is ignored."""
         self._marked = marked
         self.name = name
@@ -102,7 +101,6 @@ class Door:
         self._max_connections = max_connections
         self._keepalive_s = keepalive_s
         self._recipient = recipient
-        self._unlisted = unlisted
         self._explain_missing = explain_missing
         self._server: aio.Server | None = None
 
@@ -119,8 +117,7 @@ class Door:
         handlers.merge(health_handlers(self._readiness))
         methods = {path: self._counted(handler) for path, handler in handlers.methods.items()}
         table = _Table(methods, is_public=self._is_public, recipient=self._recipient, marked=self._marked)
-        listed = [service for service in handlers.services if service not in self._unlisted]
-        self._server.add_generic_rpc_handlers((table, *reflection_handlers(listed, methods)))
+        self._server.add_generic_rpc_handlers((table, *reflection_handlers(handlers.services, methods)))
         if self._explain_missing is not None:
             self._server.add_generic_rpc_handlers((_Missing(self._explain_missing),))
         for address in self.addresses:

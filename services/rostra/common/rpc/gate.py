@@ -7,7 +7,7 @@ import enum
 import logging
 import math
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Final, NamedTuple, Protocol
 from urllib.parse import unquote
 
@@ -16,7 +16,7 @@ from prometheus_client import Counter
 
 from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.who_may_call import Listener, Only, Peer, Right, offered
+from rostra.common.rpc.who_may_call import Listener, Only, Peer, Right, Who, offered
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
 from rostra.errors import PermissionDenied, RostraError
 
@@ -67,10 +67,10 @@ class Judges(NamedTuple):
     """Methods that judge the token themselves. With access control, they answer the calls that only a token permits."""
 
 
-def guarded(handlers: Handlers, listener: Listener, judges: Judges | None = None) -> Handlers:
+def guarded(handlers: Handlers, listener: Listener, judges: Judges | None = None, rows: Mapping[str, Who] | None = None) -> Handlers:
     """The methods that the listener offers, each for the callers that its row names. Without ``judges``, a method that the door would have
-    to judge is not offered."""
-    rows, shown = offered(listener), Handlers()
+    to judge is not offered. ``rows`` replaces the listener's own rules."""
+    rows, shown = rows or offered(listener), Handlers()
     gate = _Gate(listener, judges) if judges is not None else None
     for path in handlers.methods.keys() & rows.keys():
         who = rows[path]
@@ -108,6 +108,7 @@ class Refusals:
 
 class _Gate:
     def __init__(self, listener: Listener, judges: Judges) -> None:
+        self._listener = listener
         self._judges = judges
         self._refusals = Refusals(listener)
 
@@ -134,8 +135,12 @@ class _Gate:
                 await refuse(path, self._refusal(path, who, context), context)
             if standing is Standing.FOR_NOW and handler.stream_stream:
                 request = self._while_admitted(request, path, who, context)
+            # Attach sends the log without further requests. The streams of the server port only respond to requests.
+            checks_responses = standing is Standing.FOR_NOW and self._listener is Listener.ROLE_DOOR
             async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
                 async for message in messages:
+                    if checks_responses and await judges.standing(who.peer, context) is Standing.NO:
+                        await refuse(path, self._refusal(path, who, context), context)
                     yield message
 
         async def judge(context: Any) -> Standing:

@@ -22,6 +22,7 @@ from grpc import aio
 
 from rostra.common.rpc.handlers import Encoded, Handlers
 from rostra.common.rpc.pipe import Pipe, PipeClosed
+from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.errors import RostraError, Unsupported
 
 MAX_MESSAGE_BYTES: Final = 10 << 20
@@ -177,6 +178,26 @@ class InProcessChannel(Channel):
         message, when_sent = sent
         assert message.SerializeToString(deterministic=True) == when_sent, f"{type(message).__name__} was changed after it was sent"
         return message
+
+
+class EncodedChannel(InProcessChannel):
+    """For forwarded calls with a single request, whose messages are bytes."""
+
+    def __init__(self, handlers: Handlers) -> None:
+        super().__init__(Handlers({path: _decoding(handler) for path, handler in handlers.methods.items()}))
+
+    def _sent(self, message: Any) -> Any:
+        return message
+
+    def _answered(self, method: str, message: Any) -> Any:
+        return self._find(method).response_serializer(message)
+
+
+def _decoding(handler: Any) -> Any:
+    def behaviour(request: bytes, context: Any) -> Any:
+        return behaviour_of(handler)(handler.request_deserializer(request), context)
+
+    return with_behaviour(handler, behaviour, behaviour)
 
 
 def _response_class(path: str) -> Any:

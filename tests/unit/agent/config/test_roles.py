@@ -39,7 +39,9 @@ def test_a_role_alone_is_told_which_upstreams_it_lacks(
 ) -> None:
     flags = [f"-{need}=127.0.0.1:9000" for need in needs.split()]
     if needs:
-        assert [problem.split(":")[0] for problem in problems("-dev", role=role)] == [f"-{need}" for need in needs.split()]
+        found = problems("-dev", f"-roles={role}")
+        assert [problem.split(":")[0] for problem in found] == [f"-{need}" for need in needs.split()]
+        assert "-data-dir" not in "".join(found), "-dev ignores it"
     settings = loaded("-dev", *flags, role=role).settings
     assert settings.roles.run == (role,)
     assert settings.dev
@@ -114,3 +116,18 @@ def test_consensus_apart_shows_the_catalog_of_its_node_and_local_leaves_raft_wit
     assert loaded(CLIENT, "-bootstrap", role="consensus").settings.roles.catalog == ("unix:/data/catalog.sock",)
     assert loaded(CLIENT, role="local").settings.roles.consensus == ("unix:/data/consensus.sock",)
     assert loaded("-gossip=10.0.0.1:1", "-catalog=10.0.0.1:2", "-grpc-addr=10.0.0.1:3", role="local").settings.roles.consensus == ()
+
+
+@pytest.mark.parametrize(("bind", "host"), [("127.0.0.9", "127.0.0.9"), ("10.1.2.3", "127.0.0.1"), ("0.0.0.0", "127.0.0.1")])
+def test_the_default_port_of_a_dev_role_is_on_loopback(loaded, bind, host):
+    assert loaded("-dev", f"-bind={bind}", "-client=0.0.0.0", role="gossip").settings.roles.dev_addr == f"{host}:8511"
+
+
+def test_a_dev_role_with_the_address_of_another_gets_no_defaults(loaded):
+    roles = loaded("-dev", "-catalog=127.0.0.1:9000", role="gateway").settings.roles
+    assert (roles.run, roles.gossip, roles.dev_dir) == (("gateway",), (), "")
+    assert loaded("-dev", "-grpc-addr=127.0.0.1:9000", role="gossip").settings.roles.dev_addr == ""
+
+
+def test_local_is_no_dev_command_of_its_own(problems):
+    assert "rostra gateway -dev already runs" in "".join(problems("-dev", role="local"))

@@ -44,13 +44,13 @@ def test_the_help_of_a_role_begins_with_the_flags_that_connect_it(role: str) -> 
     introduction, first, *others = help_text(role).split("\n\n\n")
     in_examples = {word for line in introduction.splitlines() if line.startswith("  rostra") for word in line.split() if word[0] == "-"}
     for flag in (*in_examples, *(f"-{upstream}" for upstream in NEEDS[role])):
-        assert f"\n  {flag} " in first
+        assert f"\n  {flag} " in first or f"\n  {flag}\n" in first
         assert f"\n  {flag} " not in "".join(others)
 
 
 def test_each_flag_that_works_is_in_the_help_of_a_role() -> None:
     working = {key.flags[0] for key in FLAGS.values() if key.support is Support.WORKS}
-    assert working.difference(*map(flags_in_help, ALL_ROLES)) == {"dev", "roles"}
+    assert working.difference(*map(flags_in_help, ALL_ROLES)) == {"roles"}
 
 
 @pytest.mark.parametrize("role", [None, *ALL_ROLES])
@@ -137,3 +137,11 @@ def test_the_description_has_addresses_and_ports_under_consuls_names(loaded: Cal
     assert (found["RPCBindAddr"], found["RPCAdvertiseAddr"]) == ("tcp://127.0.0.2:8300", "tcp://127.0.0.3:8300")
     assert found["ports"]["dns"] == found["DNSPort"] == 53
     assert len({name.lower() for name in found}) == len(found), "PowerShell refuses names that differ only in case"
+
+
+@pytest.mark.parametrize("role", ["dns", "gateway"])
+def test_the_help_marks_each_flag_that_a_replica_refuses(role):
+    entries = {each.split()[0][1:]: " ".join(each.split()) for each in help_text(role).split("\n\n") if each.startswith("  -")}
+    assert "grpc-addr" not in entries
+    for flag in ("dev", "catalog", "gossip", "init"):
+        assert "Not with -servers" in entries[flag]

@@ -682,7 +682,7 @@ const WORDS = {
   "map.nearest": ["The nearest {count} of {total}", "最近的 {count} 个，共 {total} 个"],
 
   // Now
-  "now.well": ["All {count} {count|service is|services are} healthy", "全部 {count} 个服务正常"],
+  "now.well": ["{count||All }{count} {count|service is|services are} healthy", "全部 {count} 个服务正常"],
   "now.well_visible": ["No problem in what this token may read", "此令牌可见的范围内没有问题"],
   "now.old": ["No leader: the current state is unknown", "没有 leader：当前状态未知"],
   "now.node_warnings": ["{count} {count|node|nodes} with a warning", "{count} 个节点有警告"],

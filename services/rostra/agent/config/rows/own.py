@@ -10,8 +10,8 @@ TARGETS, STRING = Kind.TARGETS, Kind.STRING
 ROLES = (
     Key(WORKS, "roles", Kind.ROLES, (), "Roles of this process: gossip, consensus, catalog, dns, gateway, local; all for a server.",
         flags=("roles",), field="roles.run"),
-    Key(WORKS, "servers", Kind.HOSTS, (), "Run dns or the gateway as a replica without gossip. Addresses of servers, or one name for all: "
-        "host[:port][,...]. The port is ports.server if none is given.", flags=("servers",), field="roles.servers"),
+    Key(WORKS, "servers", Kind.HOSTS, (), "Run dns or the gateway as a replica without gossip. Addresses of the hosts that run consensus, "
+        "or one name for all: host[:port][,...]. The default port is ports.server.", flags=("servers",), field="roles.servers"),
     Key(WORKS, "upstreams.gossip", TARGETS, (), "Address of the gossip role in another process: host:port[,...] or unix:PATH.",
         flags=("gossip",), field="roles.gossip"),
     Key(WORKS, "upstreams.consensus", TARGETS, (), "Address of the consensus role in another process.", flags=("consensus",),
@@ -78,7 +78,7 @@ ENGINE = (
 )  # fmt: skip
 
 SOURCES = (
-    Key(WORKS, "", Kind.BOOL, False, "Development mode: a server on 127.0.0.1 that stores nothing.", flags=("dev",)),
+    Key(WORKS, "", Kind.BOOL, False, "Development mode: a server on 127.0.0.1 whose data is lost when it stops.", flags=("dev",)),
     Key(WORKS, "", Kind.STRINGS, (), "A configuration file, .hcl or .json; repeatable.", flags=("config-file",)),
     Key(WORKS, "", Kind.STRINGS, (), "A configuration directory: its .hcl and .json files are read in lexical order; repeatable.",
         flags=("config-dir",)),

@@ -1,0 +1,36 @@
+"""Access control for the default gRPC port of ``rostra ROLE -dev``.
+
+Without ACLs, the port offers what ``-grpc-addr`` does. But nobody has asked for it, and the node's roles use their sockets instead. So
+once any of them enforces ACLs, the port takes no caller for a role, and demands a token.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.doors.rights import DoorRights
+from rostra.agent.layout.dev_folder import ACL_MARKER
+from rostra.common.access.levels import Level, Resource
+from rostra.common.disk_threads import on_disk
+from rostra.common.rpc.gate import Judges, Standing, guarded
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.who_may_call import Listener, Only, Peer, Right, offered
+
+READ_NODES: Final = Right(Resource.NODE, Level.READ)
+MANAGE: Final = Right(Resource.ACL, Level.WRITE)
+
+
+def dev_port_methods(assembly: Assembly, rights: DoorRights) -> Handlers:
+    """Returns the guarded methods. ``rights`` also detects the ACLs of a cluster that this node has joined."""
+    assert assembly.path is not None
+    marker, handlers = assembly.path / ACL_MARKER, assembly.wiring.handlers
+
+    async def standing(peer: Peer, context: Any) -> Standing:
+        return Standing.NO if rights.is_on or await on_disk(marker.exists) else Standing.FOR_NOW
+
+    rows = dict(offered(Listener.ROLE_DOOR))
+    for path, handler in handlers.methods.items():
+        if isinstance(who := rows.get(path), Only) and who.or_token is None and not handler.stream_stream:
+            rows[path] = Only(who.peer, READ_NODES if who.peer is Peer.AGENT else MANAGE)
+    return guarded(handlers, Listener.ROLE_DOOR, Judges(standing, DoorRights(assembly, is_known_on=True)), rows)

@@ -1,0 +1,67 @@
+"""Registers a secure cluster's node in the catalog while it has no local role.
+
+In an open cluster, the leader registers each gossip member. In a secure one, it trusts a member only after the node has registered itself
+with its own token (docs/design/admission.md#members).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from grpc import aio
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.doors.rights import ask_catalog
+from rostra.agent.housekeeping import ROUND_S
+from rostra.common.model.lag import Lag
+from rostra.common.model.proto import node_to_proto
+from rostra.common.part import Part
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.errors import RostraError
+from rostra.v1.catalog_pb2 import ListNodeServicesRequest, RegisterRequest, Registration
+from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+
+SYNC_S: Final = 60.0
+"""A restore or an operator can remove the record. The leader of an open cluster repairs that at the same interval."""
+
+
+class NodeRecord(Part):
+    """Runs in the gossip process, which every node has."""
+
+    name = "node record"
+
+    def __init__(self, assembly: Assembly) -> None:
+        self._assembly = assembly
+        self._lag: Lag | None = None
+
+    def lag(self) -> Lag | None:
+        """Returns since when the registration has failed."""
+        return self._lag
+
+    async def run(self) -> None:
+        tokens = self._assembly.tokens
+        await asyncio.sleep(ROUND_S)  # a local role may be starting too
+        while True:
+            started = asyncio.get_running_loop().time()
+            try:
+                if self._is_responsible():
+                    with acting_for(tokens.for_agent if tokens is not None else ""):
+                        await ask_catalog(self._assembly, self._sync)
+            except RostraError as error:
+                self._lag = Lag(self._lag.since if self._lag else started, f"The node cannot register itself: {error}.")
+            else:
+                self._lag = None
+            await asyncio.sleep(ROUND_S if self._lag else SYNC_S)
+
+    def _is_responsible(self) -> bool:
+        control = self._assembly.control
+        return not control.is_leaving and not any("local" in each.roles for each in control.node.listed())
+
+    async def _sync(self, channel: aio.Channel) -> None:
+        catalog, own = CatalogServiceStub(channel), self._assembly.node_record()
+        stored = (await answer_of(catalog.ListNodeServices(ListNodeServicesRequest(node=own.name, paged=True), timeout=HOLD_S))).node
+        if (stored.name, stored.id, stored.address) != (own.name, own.id, own.address) and self._is_responsible():
+            await answer_of(catalog.Register(RegisterRequest(registration=Registration(node=node_to_proto(own))), timeout=HOLD_S))
