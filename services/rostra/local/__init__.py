@@ -1,7 +1,7 @@
 """The local role: this node's services and checks. It stores them and syncs them to the catalog (anti-entropy), as Consul's agent does.
 
 ``role``           the role as one object: builds and runs the parts below
-``servicer``       AgentService: converts between proto and domain types
+``servicer``       AgentService: converts between proto and domain types; ``control_servicer`` has the methods that need no local state
 ``definitions``    services and checks from configuration files
 ``sources``        services from elsewhere, such as containers
 ``external``       checks of nodes without an agent

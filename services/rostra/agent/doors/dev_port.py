@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from rostra.agent.assembly import Assembly
+from rostra.agent.config.layouts.dev_node import ACL_MARKER
 from rostra.agent.doors.rights import DoorRights
-from rostra.agent.layout.dev_folder import ACL_MARKER
 from rostra.common.access.levels import Level, Resource
 from rostra.common.disk_threads import on_disk
 from rostra.common.rpc.gate import Judges, Standing, guarded

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from rostra.agent.config import Settings
+from rostra.agent.config.layouts.dev_node import ACL_MARKER
 from rostra.agent.folder import DataFolder
 from rostra.common.locks import Taken, lock_file
 from rostra.errors import RostraError
@@ -24,8 +25,6 @@ log = logging.getLogger("rostra.agent")
 
 IN_USE: Final = "node.lock"
 """Each process holds a shared lock on this file."""
-ACL_MARKER: Final = "acl-enabled"
-"""This file exists once any process of the node has enforced ACLs."""
 
 
 def open_dev_folder(settings: Settings, cleanup: ExitStack) -> DataFolder | None:

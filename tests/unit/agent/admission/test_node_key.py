@@ -173,8 +173,8 @@ async def test_a_newcomer_stores_the_admission_ports(site):
     assert (await site.client("web")).keys.folder.read_papers().issuers == (f"127.0.0.1:{site.port}",)
 
 
-def test_the_role_local_is_missed_before_it_has_ever_run():
-    for flags, is_missed in (([KEY], True), ([], False)):
+def test_the_role_local_is_not_missed_before_it_has_ever_run():
+    for flags in ([KEY], []):
         own = OwnProcess(loaded(*flags, "-node=s1", *BEGINS, "-roles=gossip").settings, "", SimpleNamespace(roles=()), None)
         relay = Relay(own, None, None, None, Identity("s1", "id", "dc1", server=True))
-        assert ("local" in [each.name for each in relay.processes()]) == is_missed
+        assert "local" not in [each.name for each in relay.processes()]

@@ -12,6 +12,8 @@ from rostra.agent.config.rules import has_room_for_sockets
 
 DEV_PORTS: Final = {"gossip": 8511, "consensus": 8512, "catalog": 8513, "dns": 8514}
 """The default gRPC port of each service. The gateway has ``ports.grpc``."""
+ACL_MARKER: Final = "acl-enabled"
+"""This file exists once any process of the node has enforced ACLs."""
 
 
 def settle_dev_node(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> tuple[str, str]:

@@ -1,0 +1,39 @@
+"""Messages that a new user is likely to see."""
+
+import asyncio
+import errno
+import logging
+import random
+
+import pytest
+
+from rostra.cli.commands.explain import _about_runs
+from rostra.common.listening import refusal
+from rostra.gossip.joining import ONLY_ITSELF, JoinResult, RetryJoin, join_persistently
+
+
+@pytest.mark.parametrize(
+    ("may_stay_alone", "error", "warns"), [(True, ONLY_ITSELF, False), (False, ONLY_ITSELF, True), (True, "refused", True)]
+)
+async def test_a_single_server_does_not_warn_about_finding_only_itself(caplog, may_stay_alone, error, warns):
+    errors = iter([error, ""])
+
+    async def join(addresses):
+        return [JoinResult("a", ONLY_ITSELF), JoinResult("b", next(errors))]
+
+    await join_persistently(RetryJoin(["a", "b"], may_stay_alone=may_stay_alone), join, "lan", random.Random(1), lambda _: asyncio.sleep(0))
+    assert any(record.levelno >= logging.WARNING for record in caplog.records) == warns
+
+
+def test_only_a_port_in_use_names_its_flag():
+    def text(place, number):
+        return str(refusal("HTTP port", place, OSError(number, "")))
+
+    assert "-http-port" in text("127.0.0.1:8500", errno.EADDRINUSE)
+    assert "-http-port" not in text("/run/http.sock", errno.EADDRINUSE) + text("10.0.0.1:8500", errno.EADDRNOTAVAIL)
+
+
+def test_explain_gives_a_reason_once():
+    row = {"checks": [{"name": "up", "not_run": True, "not_run_reason": "no runner"}]}
+    assert _about_runs(row, "critical") == ['no agent runs the check "up" (no runner)']
+    assert _about_runs(row, "critical: no runner") == ['no agent runs the check "up"']
