@@ -1068,6 +1068,7 @@ class WatchResponse(_message.Message):
     FRESH_ANSWERS_FIELD_NUMBER: _builtins.int
     TELLS_CHANGES_FIELD_NUMBER: _builtins.int
     FINDS_ADDRESSES_FIELD_NUMBER: _builtins.int
+    MARKS_MERGED_DELTAS_FIELD_NUMBER: _builtins.int
     relation: Global___PlaceRelation.ValueType
     """With Hello: what the client's place is to the log."""
     watches_tokens: _builtins.bool
@@ -1080,6 +1081,8 @@ class WatchResponse(_message.Message):
     """With Hello: the server understands Keep and Subscribe.mark. Since 0.6."""
     finds_addresses: _builtins.bool
     """With Hello: the server understands TOPIC_KIND_ADDRESS. Since 0.7."""
+    marks_merged_deltas: _builtins.bool
+    """With Hello: the server sets TopicDelta.merged. Since 0.8."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Accepts the stream, and names the cluster."""
@@ -1156,10 +1159,11 @@ class WatchResponse(_message.Message):
         fresh_answers: _builtins.bool = ...,
         tells_changes: _builtins.bool = ...,
         finds_addresses: _builtins.bool = ...,
+        marks_merged_deltas: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "kept", b"kept", "place", b"place", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "batches", b"batches", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "finds_addresses", b"finds_addresses", "fragment", b"fragment", "fresh_answers", b"fresh_answers", "hello", b"hello", "kept", b"kept", "place", b"place", "relation", b"relation", "resumed", b"resumed", "snapshot", b"snapshot", "tells_changes", b"tells_changes", "tokens", b"tokens", "watches_tokens", b"watches_tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "batches", b"batches", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "finds_addresses", b"finds_addresses", "fragment", b"fragment", "fresh_answers", b"fresh_answers", "hello", b"hello", "kept", b"kept", "marks_merged_deltas", b"marks_merged_deltas", "place", b"place", "relation", b"relation", "resumed", b"resumed", "snapshot", b"snapshot", "tells_changes", b"tells_changes", "tokens", b"tokens", "watches_tokens", b"watches_tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "snapshot", "delta", "barrier_reached", "ended", "contact", "resumed", "fragment", "tokens", "kept", "batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
@@ -1320,12 +1324,15 @@ class TopicDelta(_message.Message):
     ENTRIES_FIELD_NUMBER: _builtins.int
     HIDES_FIELD_NUMBER: _builtins.int
     ALSO_FIELD_NUMBER: _builtins.int
+    MERGED_FIELD_NUMBER: _builtins.int
     subscription: _builtins.int
     """The subscription number from Subscribe."""
     index: _builtins.int
     """Log index of the change. It increases with each delta."""
     hides: _builtins.bool
     """Whether the topic now has entries that the token may not see."""
+    merged: _builtins.bool
+    """Whether it replaces several deltas of a client that was far behind, and omits the values that were overwritten."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
         """Changed and removed entries."""
@@ -1342,10 +1349,11 @@ class TopicDelta(_message.Message):
         entries: _abc.Iterable[Global___TopicEntry] | None = ...,
         hides: _builtins.bool = ...,
         also: _abc.Iterable[_builtins.int] | None = ...,
+        merged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["also", b"also", "entries", b"entries", "hides", b"hides", "index", b"index", "subscription", b"subscription"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["also", b"also", "entries", b"entries", "hides", b"hides", "index", b"index", "merged", b"merged", "subscription", b"subscription"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

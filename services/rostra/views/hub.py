@@ -205,6 +205,14 @@ class Hub:
         return self._subscriptions.finds_addresses
 
     @property
+    def marks_merged_deltas(self) -> bool:
+        return self._subscriptions.marks_merged_deltas
+
+    @property
+    def cluster_id(self) -> str:
+        return self._subscriptions.cluster_id
+
+    @property
     def upstream(self) -> str:
         """Address of the catalog that updates the views now; empty if there is none."""
         return self._watch_driver.upstream
@@ -482,7 +490,7 @@ class Hub:
         is_whole = all(source.loaded and not self._lacks_write(source, now) for source in sources)
         return self._reading(tuple(view for view, _ in found), None) if is_whole else None, sources
 
-    def _source(self, topic: Topic) -> TopicSubscription:
+    def subscription(self, topic: Topic) -> TopicSubscription:
         return self._resolver.find(topic, self._loop.time())[1]
 
     async def _first(self, topics: Sequence[Topic], timeout_s: float | None, question: Question | None = None) -> Reading:
@@ -498,7 +506,7 @@ class Hub:
         with Pins() as pins:
             try:
                 async with limit:  # only this way tells if the server refuses a topic
-                    await self._live([topic for topic in topics if not self._source(topic).loaded], pins)
+                    await self._live([topic for topic in topics if not self.subscription(topic).loaded], pins)
             except TimeoutError:
                 if any(source.parts is not None and not source.loaded for source in pins):
                     raise ViewLoading from None
@@ -635,7 +643,7 @@ class Hub:
         """Waits until all topics are live. The topics are pinned: if reads ask for more
         topics than the hub may have, they would otherwise evict each other's topics forever."""
         for topic in topics:
-            while pins.add(source := self._source(topic)).live_at is None:
+            while pins.add(source := self.subscription(topic)).live_at is None:
                 await self._watch_driver.live(source)
 
     async def _sweep(self) -> None:

@@ -15,9 +15,9 @@ from rostra.agent.doors.consensus_servicer import CONSENSUS_SERVICE, PublicConse
 from rostra.agent.doors.default_token import with_default_token
 from rostra.agent.doors.gossip_servicer import PublicGossip
 from rostra.agent.doors.http_rules import with_http_rules
-from rostra.agent.doors.instance_reads import WATCH, with_instance_reads
 from rostra.agent.doors.near_agent import with_near_agent
 from rostra.agent.doors.parts import SERVICES_OF, credentials, socket_ownership
+from rostra.agent.doors.view_reads import WATCH, with_view_reads
 from rostra.agent.upstream.server_channel import ServerChannel
 from rostra.common.accepting import GRPC_SHARE, open_files_limit
 from rostra.common.listening import UNIX
@@ -89,7 +89,7 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
     ready |= _add_consensus(assembly, handlers)
     if hub is not None and WATCH in handlers.methods:
         others = None if assembly.settings.addresses.translate_wan else assembly.datacenters  # gRPC does not translate addresses
-        handlers = with_instance_reads(handlers, hub, assembly.identity.datacenter, others)
+        handlers = with_view_reads(handlers, hub, assembly.identity.datacenter, others, has_catalog=wiring.is_here("catalog"))
     shown = guarded(handlers, Listener.GRPC_PORT)
     rated = with_rates(shown, assembly.rates, for_clients=True)
     if assembly.tokens is not None:

@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from rostra.catalog.core.state import ApplyResult, CatalogState
 from rostra.catalog.driver.kept_answers import KeptAnswers
-from rostra.catalog.driver.publisher import MAX_PART_ENTRIES, Feed, Publisher
+from rostra.catalog.driver.publisher import MAX_PART_ENTRIES, EncodedDelta, Feed, Publisher
 from rostra.catalog.driver.topic_parts import TopicParts
 from rostra.catalog.driver.watched_keys import WatchedKeys
 from rostra.catalog.store.key_store import KeyChanges
@@ -122,6 +122,16 @@ class Publications:
         """Returns the publisher of all entries of a normalized topic, if it is open."""
         feed = self._feeds.get(topic)
         return None if feed is None else feed.origin
+
+    def after(self, topic: Topic, caller: Caller, index: int) -> Sequence[EncodedDelta] | None:
+        """As ``Publisher.after``, for an open topic of keys. If a view has followed only the caller's part, that may reach further back."""
+        whole = self._feeds[topic].origin
+        if (deltas := whole.after(index)) is not None:
+            return deltas
+        part = self._feeds.get(limited(topic, caller))
+        if part is None or (deltas := part.after(index)) is None:
+            return None
+        return [*deltas, EncodedDelta(max(whole.index, part.origin.index), b"")]
 
     def refresh(self, topic: Topic) -> None:
         """Brings that publisher up to date, and restarts the time for which it stays open without watchers."""

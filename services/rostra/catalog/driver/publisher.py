@@ -49,6 +49,8 @@ class EncodedDelta(Struct, frozen=True):
     index: int
     entries: bytes
     hides: bool = False
+    is_merged: bool = False
+    """Whether it stands for several deltas."""
 
 
 class EncodedPart(Struct, frozen=True):
@@ -190,7 +192,7 @@ class Publisher(_Watched):
             if size > MAX_DELTA_BYTES:
                 return deltas
             entries.append(entry)
-        return (EncodedDelta(self.index, b"".join(map(self.encoded, reversed(entries))), self.hides),)
+        return (EncodedDelta(self.index, b"".join(map(self.encoded, reversed(entries))), self.hides, is_merged=True),)
 
     def snapshot(self) -> Snapshot:
         """Returns a snapshot of the current state, which can be sent in parts while the topic changes."""
@@ -284,6 +286,9 @@ class Audience(_Watched):
     def catch_up(self, index: int) -> Sequence[EncodedDelta] | None:
         """As ``Publisher.catch_up``. Deltas from before this audience came may have entries that it must not see."""
         return None if index < self._since else self.origin.catch_up(index)
+
+    def after(self, index: int) -> Sequence[EncodedDelta] | None:
+        return None if index < self._since else self.origin.after(index)
 
     def move(self, origin: Publisher) -> None:
         """Continues with a copy of the present origin."""

@@ -9,7 +9,6 @@ from functools import partial
 from typing import Any, Final
 
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.kv.progress import ProgressTimer
 from rostra.catalog.kv.versions import fill_page, prefix_message
 from rostra.catalog.selection.large import LargeReads
 from rostra.catalog.selection.small import MAX_ANSWER_BYTES, SmallReads
@@ -40,6 +39,7 @@ from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.common.tracing.steps import for_each
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.v1 import catalog_stream_pb2, common_pb2, keys_pb2, keys_pb2_grpc
+from rostra.views.keys.progress import ProgressTimer
 
 MAX_KEYS: Final = 1024
 """Most keys in one request."""
@@ -259,7 +259,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                     before = scope
                     caller, scope = await self._watcher(request)
                     may_hide = request.with_prefix and may_hide_keys(caller, request.key)
-                    deltas = publisher.after(cursor) if cursor is not None and scope == before else None
+                    deltas = self._driver.publications.after(topic, caller, cursor) if cursor is not None and scope == before else None
                     if deltas is None:
                         snapshot = publisher.snapshot()
                         cursor, unsent = snapshot.index, True

@@ -136,7 +136,7 @@ def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
             snapshot.visible_set, snapshot.hides, snapshot.once, snapshot.fresh = send.visible_set, part.hides, True, send.fresh
         case SendDelta():
             message.delta.subscription, message.delta.index = send.subscription, send.delta.index
-            message.delta.hides = send.delta.hides
+            message.delta.hides, message.delta.merged = send.delta.hides, send.delta.is_merged
             if send.also:
                 message.delta.also.extend(send.also)
             message.delta.MergeFromString(send.delta.entries)

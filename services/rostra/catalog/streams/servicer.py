@@ -183,6 +183,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         watch = Watcher(opening, self._wakes, self._token_watches)
         welcome = await self._welcome(opening, watch)
         welcome.batches = welcome.watches_tokens = welcome.fresh_answers = welcome.tells_changes = welcome.finds_addresses = True
+        welcome.marks_merged_deltas = True
         self._add_datacenters(watch, welcome)
         yield welcome
         if self._access.refusal:  # closed meanwhile

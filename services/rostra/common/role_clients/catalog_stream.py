@@ -166,6 +166,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.batches = False
         self.fresh_answers = False
         """Whether a question can carry its consistency."""
+        self.marks_merged_deltas = False
         self.finds_addresses = False
         """Whether the server has a topic for each address."""
         self.tells_changes = False
@@ -183,6 +184,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.batches = message.batches
         self.fresh_answers = message.fresh_answers
         self.finds_addresses = message.finds_addresses
+        self.marks_merged_deltas = message.marks_merged_deltas
         self.tells_changes = message.tells_changes
         self.watches_tokens = message.watches_tokens
         self._take_datacenters(message)
@@ -331,7 +333,7 @@ async def _watch_event(message: catalog_stream_pb2.WatchResponse) -> WatchEvent 
     match message.WhichOneof("content"):
         case "delta":
             delta = message.delta
-            return Delta(delta.subscription, delta.index, await _entries(delta.entries), delta.hides, tuple(delta.also))
+            return Delta(delta.subscription, delta.index, await _entries(delta.entries), delta.hides, tuple(delta.also), delta.merged)
         case "snapshot":
             part = message.snapshot
             entries = unpack(packed) if (packed := part.packed_instances) else await _entries(part.entries)

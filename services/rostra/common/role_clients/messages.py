@@ -114,6 +114,8 @@ class Delta(Struct, frozen=True):
     entries: tuple[Entry, ...]
     hides: bool = False
     also: tuple[int, ...] = ()
+    is_merged: bool = False
+    """Whether it stands for several deltas."""
 
 
 class Resumed(Struct, frozen=True):

@@ -30,7 +30,8 @@ class TopicSubscription:
     server that may lag behind this process. ``consistency`` is what the open question demands, and ``answered_as`` what its answer proved.
 
     ``mark`` names a kept view on the stream, and ``confirmed_in`` is the round in which a server confirmed it (``confirmations``).
-    ``changed_index`` is that of the last change that a server has reported without its content.
+    ``changed_index`` is that of the last change that a server has reported without its content, and ``merged_index`` that
+    of the last delta that stood for several.
 
     ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
     the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
@@ -53,6 +54,7 @@ class TopicSubscription:
         "loaded",
         "mark",
         "may_share",
+        "merged_index",
         "number",
         "offered",
         "parts",
@@ -86,7 +88,7 @@ class TopicSubscription:
         self.is_question = False
         self.questions = self.answered_at = 0
         self.consistency = self.answered_as = Consistency.STALE
-        self.mark = self.confirmed_in = self.changed_index = 0
+        self.mark = self.confirmed_in = self.changed_index = self.merged_index = 0
         self.kept_at: float | None = None
         self.version: object = None
         self.unread, self.unread_since = 0, now

@@ -79,6 +79,8 @@ class Subscriptions:
         """Whether a question to the last server can carry its consistency."""
         self.finds_addresses = True
         """Whether the last server has a topic for each address. Servers up to version 0.6 have none."""
+        self.marks_merged_deltas = True
+        """Whether the last server says when a delta omits overwritten values. Servers up to version 0.7 do not."""
 
     def __len__(self) -> int:
         return len(self._topics)
@@ -364,6 +366,8 @@ class Subscriptions:
             if each.parts is not None or (each.live_at is None and not each.offered):
                 raise Resync(f"a delta of {each.topic} came before its snapshot was whole")
             each.view.hides = delta.hides
+            if delta.is_merged:
+                each.merged_index = delta.index
         first, *others = receivers
         view, size, entries = first.view, first.view.size, self._translated(delta.entries)
         view.apply(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -12,16 +12,14 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.agent.doors import instance_reads
-from rostra.agent.doors.instance_reads import LIST, WATCH, with_instance_reads
+from rostra.agent.doors import view_reads
+from rostra.agent.doors.view_reads import WATCH
 from rostra.common.model.access import AccessKind, Policy, RemoveAccess, SetAccess
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration
 from rostra.common.rpc import pages
 from rostra.common.rpc.caller import TOKEN
-from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
+from rostra.common.rpc.wrapping import behaviour_of
 from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInstancesRequest
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from rostra.v1.common_pb2 import CONSISTENCY_STALE
@@ -30,71 +28,15 @@ from rostra.views.instances import selected
 from tests.support.virtual_time import in_virtual_time
 
 from . import readers
-from .expectations import ASKS, SMALL, assert_right, assert_waits_for_the_leader, at_follower, slices_never_end  # noqa: F401
+from .expectations import ASKS, assert_right, assert_waits_for_the_leader, slices_never_end  # noqa: F401
 from .model import RIGHTS, Ask, registration, rules, sees
+from .port import pending, port_at, record_id, rows, status
 from .site import SECRETS, Site
 
 WEB = Ask("instances", "web", ignores_case=True)
 STALE = {"consistency": CONSISTENCY_STALE}
 PLACES = ("server", "client", "tight")
 """An agent without room for views forwards its calls, like one of version 0.6."""
-
-
-class Port:
-    """``forwarded`` counts the calls that the catalog had to serve."""
-
-    def __init__(self, site, agent):
-        self.agent, self.forwarded = agent, 0
-        catalog = Handlers({path: self._counting(site._server.wiring.handlers.methods[path]) for path in (LIST, WATCH)})
-        self.handlers = with_instance_reads(catalog, agent.hub, "dc1", None)
-        self.channel = InProcessChannel(self.handlers)
-        self.stub = CatalogServiceStub(self.channel)
-
-    def _counting(self, handler):
-        def call(request, context):
-            self.forwarded += 1
-            return behaviour_of(handler)(request, context)
-
-        return with_behaviour(handler, call, call)
-
-    def watch(self, who, **fields):
-        TOKEN.set(SECRETS[who])
-        return self.stub.WatchServiceInstances(WatchServiceInstancesRequest(service="web", **fields))
-
-    async def list(self, ask, who, **options):
-        TOKEN.set(SECRETS[who])
-        conditions = {"tags": ask.tags, "node_meta": ask.node_meta, "passing_only": ask.passing}
-        request = ListServiceInstancesRequest(service=ask.name, options={"filter": ask.filter, **options}, **conditions)
-        response = await self.stub.ListServiceInstances(request)
-        assert response.meta.may_hide == (who != "management")
-        return rows(response), response.meta.index
-
-
-@asynccontextmanager
-async def port_at(directory, place):
-    async with at_follower(directory, SMALL) as site, site.agent(place) as agent:
-        yield site, Port(site, agent)
-
-
-def rows(response):
-    return list(map(readers.FROM_PROTO["instances"], response.instances))
-
-
-async def status(call):
-    with pytest.raises(aio.AioRpcError) as ended:
-        await call
-    return ended.value.code()
-
-
-async def pending(call, seconds=2):
-    task = asyncio.ensure_future(call)
-    await asyncio.sleep(seconds)
-    assert not task.done(), task.result()
-    return task
-
-
-def record_id(kind, who):
-    return f"{kind * 8}-0000-4000-8000-{list(SECRETS).index(who):012}"
 
 
 @pytest.mark.ci
@@ -258,7 +200,7 @@ async def test_only_stale_reads_outlast_the_hold_time(tmp_path, place, lost):
 @pytest.mark.ci
 @in_virtual_time
 async def test_calls_beyond_the_limit_and_invalid_ones_are_refused(tmp_path, monkeypatch):
-    monkeypatch.setattr(instance_reads, "MAX_WAITING", 1)
+    monkeypatch.setattr(view_reads, "MAX_WAITING", 1)
     async with port_at(tmp_path, "client") as (site, port):
         assert await status(port.watch("narrow", options={"filter": "Nonsense == 1"}).read()) is grpc.StatusCode.INVALID_ARGUMENT
         assert await status(port.list(Ask("instances"), "narrow", **STALE)) is grpc.StatusCode.INVALID_ARGUMENT

@@ -1,10 +1,10 @@
-"""Serves service watches, and stale or blocking service reads, from the views of this process (docs/design/doors.md#service-watches)."""
+"""Serves watches, and stale or blocking service reads, from the views of this process (docs/design/doors.md#service-watches)."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, contextmanager, nullcontext
-from functools import cache, lru_cache
+from functools import cache, lru_cache, partial
 from typing import Any, Final
 
 import grpc
@@ -16,22 +16,32 @@ from rostra.common.rpc.pages import NamedPage
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.errors import Busy, NotReady, ViewLate
 from rostra.v1 import catalog_pb2, common_pb2
+from rostra.v1.keys_pb2 import WatchKeysRequest, WatchKeysResponse, WatchPosition
+from rostra.views.call_reader import WaitingCalls
 from rostra.views.hub import Hub
-from rostra.views.instances.hub_reads import HubReader, WaitingCalls
+from rostra.views.instances.hub_reads import HubReader
 from rostra.views.instances.responses import list_response, watch_responses
 from rostra.views.instances.selected import InstancesRequest, Selection
+from rostra.views.keys.feed import KeyFeeds
+from rostra.views.keys.progress import MIN_INTERVAL_MS
+from rostra.views.keys.watch import KeyWatch
 
 SERVICE: Final = "rostra.v1.CatalogService"
 LIST: Final = f"/{SERVICE}/ListServiceInstances"
 WATCH: Final = f"/{SERVICE}/WatchServiceInstances"
+KEY_SERVICE: Final = "rostra.v1.KeyValueService"
+WATCH_KEYS: Final = f"/{KEY_SERVICE}/WatchKeys"
 MAX_WAITING: Final = 9000
 """Most watches and blocking reads at a time. The port accepts 10,000 calls, so writes and health checks still get through."""
 
 
-def with_instance_reads(handlers: Handlers, hub: Hub, datacenter: str, others: DatacenterViews | None) -> Handlers:
-    """Returns the same methods, two of which use views. The catalog still serves a call for which this process can get no view. Without
-    ``others``, that includes all calls for other datacenters."""
-    reads, served = _InstanceReads(handlers, hub, datacenter, others), Handlers(handlers.methods)
+def with_view_reads(
+    handlers: Handlers, hub: Hub, datacenter: str, others: DatacenterViews | None, *, has_catalog: bool = False
+) -> Handlers:
+    """Returns the same methods, some of which use views. The catalog still serves a call for which this process can get no view. Without
+    ``others``, that includes all calls for other datacenters. A catalog in this process serves all key watches: a view would only
+    copy its keys."""
+    reads, served = _ViewReads(handlers, hub, datacenter, others), Handlers(handlers.methods)
     methods: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
         "ListServiceInstances": grpc.unary_unary_rpc_method_handler(
             reads.list, catalog_pb2.ListServiceInstancesRequest.FromString, catalog_pb2.ListServiceInstancesResponse.SerializeToString
@@ -41,6 +51,11 @@ def with_instance_reads(handlers: Handlers, hub: Hub, datacenter: str, others: D
         ),
     }
     served.add_registered_method_handlers(SERVICE, methods)
+    if not has_catalog:
+        watch_keys = grpc.unary_stream_rpc_method_handler(
+            reads.watch_keys, WatchKeysRequest.FromString, WatchKeysResponse.SerializeToString
+        )
+        served.add_registered_method_handlers(KEY_SERVICE, {"WatchKeys": watch_keys})
     from_views = behaviour_of(served.methods[LIST])
 
     async def route(request: Any, context: Any) -> Any:
@@ -53,7 +68,7 @@ def with_instance_reads(handlers: Handlers, hub: Hub, datacenter: str, others: D
     return served
 
 
-class _InstanceReads:
+class _ViewReads:
     def __init__(self, catalog: Handlers, hub: Hub, datacenter: str, others: DatacenterViews | None) -> None:
         self._catalog = catalog
         self._hub = hub
@@ -61,6 +76,7 @@ class _InstanceReads:
         self._others = others
         self._waiting_at = lru_cache(maxsize=64)(WaitingCalls)  # each replaced link leaves a closed hub
         self._schemas_of = cache(schemas_of)
+        self._key_feeds = KeyFeeds()
         self._waiting = 0
 
     async def list(self, request: catalog_pb2.ListServiceInstancesRequest, context: Any) -> Any:
@@ -85,12 +101,38 @@ class _InstanceReads:
                 async for response in responses:
                     yield response
 
-    def call_catalog(self, path: str, request: InstancesRequest, context: Any) -> Any:
+    async def watch_keys(self, request: WatchKeysRequest, context: Any) -> AsyncIterator[Any]:
+        with self._counted():
+            hub = self._hub_for(request) if self._has_key_topic(request) else None
+            if hub is not None and hub.marks_merged_deltas:
+                watch = KeyWatch(self._waiting_at(hub), self._key_feeds, request, partial(self._resume_at_catalog, request, context))
+                with _unless_without_view(hub):
+                    async with aclosing(watch.responses()) as responses:
+                        async for response in responses:
+                            yield response
+                request = _resumed(request, watch.position, request.progress_interval_ms)
+            async with aclosing(self.call_catalog(WATCH_KEYS, request, context)) as responses:
+                async for response in responses:
+                    yield response
+
+    def _has_key_topic(self, request: WatchKeysRequest) -> bool:
+        """The empty key has none, and a linked cluster shares no keys."""
+        is_link = self._others is not None and self._others.is_link(request.header.datacenter)
+        return bool(request.key or request.with_prefix) and not is_link
+
+    async def _resume_at_catalog(
+        self, request: WatchKeysRequest, context: Any, after: WatchPosition
+    ) -> AsyncGenerator[WatchKeysResponse, None]:
+        async with aclosing(self.call_catalog(WATCH_KEYS, _resumed(request, after, MIN_INTERVAL_MS), context)) as responses:
+            async for response in responses:
+                yield WatchKeysResponse.FromString(response) if isinstance(response, bytes) else response
+
+    def call_catalog(self, path: str, request: InstancesRequest | WatchKeysRequest, context: Any) -> Any:
         """Calls the method of the catalog. A forwarded method takes bytes."""
         handler = self._catalog.methods[path]
         return behaviour_of(handler)(request if handler.request_deserializer else request.SerializeToString(), context)
 
-    def _hub_for(self, request: InstancesRequest) -> Hub | None:
+    def _hub_for(self, request: InstancesRequest | WatchKeysRequest) -> Hub | None:
         """An old server may ignore ``after``, so it could not continue a list whose first page came from a view."""
         name, hub = request.header.datacenter, self._hub
         if name.lower() not in ("", self._datacenter.lower()):
@@ -105,12 +147,18 @@ class _InstanceReads:
     @contextmanager
     def _counted(self) -> Iterator[None]:
         if self._waiting >= MAX_WAITING:
-            raise Busy(f"this agent serves at most {MAX_WAITING} watches and blocking reads of services at a time", retry_after_s=1.0)
+            raise Busy(f"this agent serves at most {MAX_WAITING} watches and blocking reads at a time", retry_after_s=1.0)
         self._waiting += 1
         try:
             yield
         finally:
             self._waiting -= 1
+
+
+def _resumed(request: WatchKeysRequest, after: WatchPosition | None, progress_interval_ms: int) -> WatchKeysRequest:
+    return WatchKeysRequest(
+        header=request.header, key=request.key, with_prefix=request.with_prefix, after=after, progress_interval_ms=progress_interval_ms
+    )
 
 
 def _needs_view(request: catalog_pb2.ListServiceInstancesRequest) -> bool:

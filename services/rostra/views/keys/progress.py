@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import suppress
 from typing import Final
 
@@ -25,6 +26,10 @@ class ProgressTimer:
     @property
     def is_due(self) -> bool:
         return self._due_at is not None and self._loop.time() >= self._due_at
+
+    @property
+    def left_s(self) -> float:
+        return math.inf if self._due_at is None else self._due_at - self._loop.time()
 
     def restart(self) -> None:
         if self._interval_s:

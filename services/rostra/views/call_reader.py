@@ -1,0 +1,141 @@
+"""Reads a topic from a hub for a gRPC call, with the permissions of its token, and waits for changes."""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from rostra.common.access.caller import Caller
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import Topic
+from rostra.common.rpc.caller import TOKEN
+from rostra.errors import NotReady, RostraError
+from rostra.views.callers import EVERYBODY
+from rostra.views.hub import Hub
+from rostra.views.reader import Reading
+
+CHECK_S: Final = 1.0
+"""The interval of a server's reports."""
+
+
+class WaitingCalls:
+    """Interrupts the waiting calls of one hub for events that no view announces, such as the loss of the leader. They share one timer."""
+
+    def __init__(self, hub: Hub) -> None:
+        self.hub = hub
+        self._readers: set[CallReader] = set()
+        self._is_scheduled = False
+        self._leaderless_s = 0.0
+
+    def add(self, reader: CallReader) -> None:
+        self._readers.add(reader)
+        self._schedule()
+
+    def remove(self, reader: CallReader) -> None:
+        self._readers.remove(reader)
+
+    def _schedule(self) -> None:
+        if self._readers and not self._is_scheduled:
+            self._is_scheduled = True
+            asyncio.get_running_loop().call_later(CHECK_S, self._check)
+
+    def _check(self) -> None:
+        self._is_scheduled = False
+        self._schedule()
+        contact = self.hub.contact
+        has_leader = contact.known_leader and not contact.hindrance
+        self._leaderless_s = 0.0 if contact.known_leader or not self._readers else self._leaderless_s + CHECK_S
+        for reader in self._readers:
+            reader.check(has_leader=has_leader, is_cut_off=self._leaderless_s >= self.hub.hold_s)
+
+
+class CallReader(ABC):
+    """Reads for the token of the current task."""
+
+    def __init__(self, waiting: WaitingCalls, topic: Topic, consistency: Consistency, timeout_ms: int) -> None:
+        self._waiting = waiting
+        self._hub = waiting.hub
+        self._topic = topic
+        self._consistency = consistency
+        self._timeout_s = timeout_ms / 1000 or None
+        self._token = TOKEN.get()
+        self._rights = EVERYBODY
+        self._topics = self._rights.see((topic,))
+        self._is_watch = False
+        """Whether the loss of the leader ends a wait. A blocking read outlasts it."""
+        self.is_cut_off = False
+        self._interruption: asyncio.Timeout | None = None
+
+    @abstractmethod
+    def _take_caller(self, caller: Caller) -> None:
+        """Called before each read. May raise ``PermissionDenied``."""
+
+    async def check_token(self) -> None:
+        if not self._has_same_rights():
+            await self._hub.callers.rights(self._secret)
+
+    def check(self, *, has_leader: bool, is_cut_off: bool) -> None:
+        """Ends the wait if the call must read again. Without a leader, the silence of a watch would wrongly mean "unchanged". A stale
+        watch reports only an outage that outlasts the hold time (``is_cut_off``), and its end."""
+        has_news = not has_leader
+        if self._consistency is Consistency.STALE:
+            has_news = has_leader if self.is_cut_off else is_cut_off
+        if (has_news and self._is_watch) or not self._has_same_rights():
+            self._interrupt()
+
+    @property
+    def _secret(self) -> str:
+        """Tokens are ignored while access control is off."""
+        return self._token if self._hub.callers.is_on else ""
+
+    def _has_same_rights(self) -> bool:
+        if self._rights is EVERYBODY:  # it never ends: access control was off, or the down policy has allowed the call
+            return not (self._hub.callers.is_on and self._hub.upstream)
+        return self._rights.is_current
+
+    async def _read(self, *, subscribes: bool) -> Reading:
+        """Reads as fresh as requested, and again if the permissions have changed meanwhile."""
+        while True:
+            self._rights = await self._hub.callers.rights(self._secret)
+            self._topics = self._rights.see((self._topic,))
+            self._take_caller(self._rights.caller)
+            if subscribes:
+                self._hub.subscribe(self._topics)
+            try:
+                reading = await self._hub.read(self._topics, self._consistency, timeout_s=self._timeout_s)
+            except RostraError:
+                if self._has_same_rights():
+                    raise
+            else:
+                if self._has_same_rights():
+                    return reading
+
+    async def _wait(self, changed: Callable[[Reading], bool], timeout_s: float) -> Reading | None:
+        """Returns the reading for which ``changed`` is true. Returns None after a timeout or an interruption."""
+        if not self._has_same_rights():
+            return None
+        with suppress(TimeoutError, NotReady):
+            async with asyncio.timeout(None) as self._interruption:
+                forget = self._rights.listen(self._interrupt)
+                self._waiting.add(self)
+                try:
+                    reading = await self._hub.wait(self._topics, changed, timeout_s=timeout_s)
+                except RostraError:
+                    if self._has_same_rights():
+                        raise
+                    return None
+                finally:
+                    self._interruption = None
+                    self._waiting.remove(self)
+                    forget()
+            if self._has_same_rights() and reading.views[0].history and changed(reading):  # a dropped view is not an empty list
+                return reading
+        return None
+
+    def _interrupt(self) -> None:
+        if self._interruption is not None:
+            self._interruption.reschedule(0)
+            self._interruption = None

@@ -1,0 +1,202 @@
+"""The changes of a view of keys, as messages of ``WatchKeys`` that all watchers of the view share."""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_right
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Final
+
+from rostra.common.model.keys import KeyValue, key_bytes
+from rostra.common.model.proto_keys import fill_key_value
+from rostra.common.model.topics import Entry, TopicKind
+from rostra.v1.keys_pb2 import WatchKeysResponse, WatchPosition
+from rostra.views.hub import Hub
+from rostra.views.subscriptions.subscription import TopicSubscription
+from rostra.views.view import View
+
+MAX_FEED_BYTES: Final = 2 * 1024 * 1024
+"""Memory for the changes that wait for the slow watchers of one view. A server keeps as much for a topic."""
+MAX_BYTES: Final = 64 * 1024 * 1024
+"""Memory for those of all views."""
+MESSAGE_BYTES: Final = 100
+"""Memory for a message without its data."""
+MAX_FETCHES: Final = 32
+"""Most concurrent calls for missed changes. They count against the limit of forwarded streams."""
+
+ResumeAtCatalog = Callable[[WatchPosition], AsyncGenerator[WatchKeysResponse, None]]
+"""Resumes the watch at the catalog, with progress messages."""
+
+
+class KeyFeeds:
+    """The feeds of a process, and the limits that they share."""
+
+    def __init__(self) -> None:
+        self.size = 0
+        self.fetches = asyncio.Semaphore(MAX_FETCHES)
+        self._feeds: dict[View, KeyFeed] = {}
+
+    def join(self, hub: Hub, view: View, watcher: object) -> KeyFeed:
+        """Returns the feed of a view that was just read."""
+        if view not in self._feeds:
+            self._feeds[view] = KeyFeed(self, hub, hub.subscription(view.topic))
+        self._feeds[view].watchers.add(watcher)
+        return self._feeds[view]
+
+    def leave(self, feed: KeyFeed, watcher: object) -> None:
+        feed.remove(watcher)
+        if not feed.watchers:
+            del self._feeds[feed.view]
+            feed.close()
+
+
+class _Changes:
+    """Every change after the log index ``start``, up to and including ``end``."""
+
+    def __init__(self, feeds: KeyFeeds, start: int) -> None:
+        self._feeds = feeds
+        self._indexes: list[int] = []
+        self._messages: list[bytes] = []
+        self.size = 0
+        self.start = self.end = start
+
+    def add(self, index: int, message: bytes) -> None:
+        self._indexes.append(index)
+        self._messages.append(message)
+        self.size += MESSAGE_BYTES + len(message)
+        self._feeds.size += MESSAGE_BYTES + len(message)
+        self.end = index
+
+    def after(self, index: int) -> tuple[int, bytes] | None:
+        if not self.start <= index < self.end:
+            return None
+        place = bisect_right(self._indexes, index)
+        return (self._indexes[place], self._messages[place]) if place < len(self._indexes) else (self.end, b"")
+
+    def drop_oldest(self) -> None:
+        self.start = self._indexes.pop(0)
+        freed = MESSAGE_BYTES + len(self._messages.pop(0))
+        self.size -= freed
+        self._feeds.size -= freed
+
+    def restart(self, index: int) -> None:
+        self._indexes.clear()
+        self._messages.clear()
+        self._feeds.size -= self.size
+        self.size = 0
+        self.start = self.end = index
+
+
+class KeyFeed:
+    """Follows one view. Positions are comparable only while ``scope``, their cluster ID, and ``history`` stay the same."""
+
+    def __init__(self, feeds: KeyFeeds, hub: Hub, subscription: TopicSubscription) -> None:
+        self._feeds = feeds
+        self._hub = hub
+        self._subscription = subscription
+        self.view = subscription.view
+        self.watchers: set[object] = set()
+        self._up_to_date: set[object] = set()
+        self._recent = _Changes(feeds, 0)
+        self._fetched = _Changes(feeds, 0)
+        self._fetching = asyncio.Lock()
+        self._lost_index = -1
+        """The catalog cannot resume after this index, or a lower one."""
+        self._restart()
+        subscription.pins += 1  # also while all watchers are busy sending
+        self._stop_listening = self.view.listen(self._on_change)
+
+    def remove(self, watcher: object) -> None:
+        self.watchers.remove(watcher)
+        self._up_to_date.discard(watcher)
+        self._free_if_delivered()
+
+    def close(self) -> None:
+        self._stop_listening()
+        self._subscription.pins -= 1
+
+    def after(self, index: int) -> tuple[int, bytes] | None:
+        """Returns the index and message of the next change, or None if it is not here. The message is empty if only the index rose."""
+        return self._recent.after(index) or self._fetched.after(index)
+
+    def mark_up_to_date(self, watcher: object) -> None:
+        self._up_to_date.add(watcher)
+        self._free_if_delivered()
+
+    async def fetch(self, index: int, resume: ResumeAtCatalog) -> bool:
+        """Gets the changes after ``index`` from the catalog, once for all watchers that lack them. Returns False if they are gone."""
+        origin = self.scope, self.history
+        async with self._fetching, self._feeds.fetches:
+            if origin != (self.scope, self.history) or self.after(index) is not None:
+                return True
+            if index <= self._lost_index or self._feeds.size > MAX_BYTES:
+                return False
+            changes = _Changes(self._feeds, index)
+            try:
+                await self._receive(changes, resume)
+                if origin != (self.scope, self.history):
+                    return True
+                if changes.end == index:
+                    self._lost_index = index
+                    return False
+                changes, self._fetched = self._fetched, changes
+                return True
+            finally:
+                changes.restart(0)
+
+    async def _receive(self, changes: _Changes, resume: ResumeAtCatalog) -> None:
+        goal = self.view.index
+        async with aclosing(resume(WatchPosition(cluster_id=self.scope, index=changes.start))) as messages:
+            async for message in messages:
+                if message.present:
+                    return
+                if message.progress:
+                    changes.end = goal
+                    return
+                message.may_hide = False  # each watcher adds its own
+                changes.add(message.position.index, message.SerializeToString())
+                if changes.end >= goal:
+                    return
+
+    def _on_change(self) -> None:
+        view, recent = self.view, self._recent
+        if view.loads != self._loads or not view.history:
+            self._restart()
+        elif view.index != recent.end:
+            self._up_to_date.clear()
+            if view.index == self._subscription.merged_index or not self._hub.marks_merged_deltas:
+                recent.restart(view.index)
+            elif view.delta:
+                position = WatchKeysResponse(position=WatchPosition(cluster_id=self.scope, index=view.index))
+                recent.add(view.index, b"".join((*map(encode_entry, view.delta), position.SerializeToString())))
+            recent.end = view.index
+            while recent.size > MAX_FEED_BYTES or (recent.size and self._feeds.size > MAX_BYTES):
+                recent.drop_oldest()
+
+    def _restart(self) -> None:
+        visible_set = self._subscription.visible_set if self.view.topic.kind is TopicKind.KEYS else ""
+        self.scope = f"{self._hub.cluster_id}/{visible_set}" if visible_set else self._hub.cluster_id
+        self.history = self.view.history
+        self._loads: int = self.view.loads
+        self._lost_index = -1
+        self._up_to_date.clear()
+        self._free()
+
+    def _free_if_delivered(self) -> None:
+        if len(self._up_to_date) == len(self.watchers):
+            self._free()
+
+    def _free(self) -> None:
+        self._recent.restart(self.view.index)
+        self._fetched.restart(0)
+
+
+def encode_entry(entry: Entry) -> bytes:
+    """Returns a changed or removed key as a fragment of a response."""
+    message = WatchKeysResponse()
+    if isinstance(entry.value, KeyValue):
+        fill_key_value(message.changed.add(), entry.value)
+    else:
+        message.removed.append(key_bytes(entry.key))
+    return message.SerializeToString()

@@ -1,0 +1,133 @@
+"""One call of ``WatchKeys``, served from a view. It sends the same messages as the catalog, so a watch can resume at either."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import aclosing
+from typing import Final
+
+from rostra.common.access.caller import Caller, ReportingCaller
+from rostra.common.access.hiding import may_hide_keys
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.keys import rule_name
+from rostra.common.model.topics import key_topic, keys_topic
+from rostra.common.rpc.handlers import Encoded
+from rostra.common.rpc.long_calls import MAX_WAIT_S
+from rostra.common.rpc.time_slices import TimeSlice
+from rostra.v1.keys_pb2 import WatchKeysRequest, WatchKeysResponse, WatchPosition
+from rostra.views.call_reader import CallReader, WaitingCalls
+from rostra.views.keys.feed import KeyFeed, KeyFeeds, ResumeAtCatalog, encode_entry
+from rostra.views.keys.progress import ProgressTimer
+from rostra.views.reader import Reading
+from rostra.views.view import View
+
+MAX_PART_BYTES: Final = 256 * 1024
+MAX_PART_KEYS: Final = 128
+"""The limits of one message of a snapshot, as in the catalog."""
+
+
+class KeyWatch(CallReader):
+    """``position`` is what the client has received; None: it needs a snapshot. Raises ``BadRequest`` for an invalid request."""
+
+    def __init__(self, waiting: WaitingCalls, feeds: KeyFeeds, request: WatchKeysRequest, resume: ResumeAtCatalog) -> None:
+        topic = keys_topic(request.key) if request.with_prefix else key_topic(request.key)
+        super().__init__(waiting, topic, Consistency.DEFAULT, request.header.timeout_ms)
+        self._is_watch = True
+        self._feeds = feeds
+        self._request = request
+        self._resume = resume
+        self._progress = ProgressTimer(request.progress_interval_ms)
+        self.position = WatchPosition(cluster_id=request.after.cluster_id, index=request.after.index) if request.HasField("after") else None
+        self._history = ""
+        self._may_hide = b""
+
+    def _take_caller(self, caller: Caller) -> None:
+        """The server enforces the key list policy, when the topic is subscribed."""
+        if self._request.with_prefix:
+            self._may_hide = WatchKeysResponse(may_hide=may_hide_keys(caller, self._request.key)).SerializeToString()
+        else:
+            caller.require(Resource.KEY, Level.READ, rule_name(self._request.key))
+
+    async def responses(self) -> AsyncGenerator[Encoded, None]:
+        """Ends without an error if the server is older than 0.8. The catalog must then continue after ``position``."""
+        feed: KeyFeed | None = None
+        reading: Reading | None = None
+        try:
+            while True:
+                is_confirmed = self._progress.is_due
+                if reading is None or is_confirmed or feed is None or reading.views[0] is not feed.view:
+                    reading = await self._read(subscribes=True)
+                if not self._hub.marks_merged_deltas:
+                    return
+                if feed is None or reading.views[0] is not feed.view:
+                    former, feed = feed, self._feeds.join(self._hub, reading.views[0], self)
+                    if former is not None:
+                        self._feeds.leave(former, self)
+                async with aclosing(self._catch_up(feed, is_confirmed=is_confirmed)) as responses:
+                    async for response in responses:
+                        self._report_missing_permissions(response)
+                        yield response
+                        self._progress.restart()
+                reading = await self._wait_for_change(feed.view) if feed.history else None
+        finally:
+            if feed is not None:
+                self._feeds.leave(feed, self)
+
+    def _report_missing_permissions(self, response: Encoded) -> None:
+        """In report mode, all tokens share one view, so the server checks none of them."""
+        if isinstance(caller := self._rights.caller, ReportingCaller):
+            message = WatchKeysResponse.FromString(bytes(response))
+            for key in (*(record.key for record in message.changed), *message.removed):
+                caller.allows(Resource.KEY, Level.READ, rule_name(key))
+
+    async def _catch_up(self, feed: KeyFeed, *, is_confirmed: bool) -> AsyncGenerator[Encoded, None]:
+        """Yields what the client lacks. Stops early if the permissions change, or the view is dropped."""
+        while self._has_same_rights() and feed.history:
+            if self._history not in ("", feed.history):
+                self.position = None
+            self._history = feed.history
+            if self.position is None or self.position.cluster_id != feed.scope:
+                async with aclosing(self._snapshot(feed)) as parts:
+                    async for part in parts:
+                        yield part
+            elif (change := feed.after(self.position.index)) is not None:
+                self.position.index, message = change
+                if message:
+                    yield Encoded((message,), self._may_hide)
+            elif self.position.index < feed.view.index:
+                if not await feed.fetch(self.position.index, self._resume):
+                    self.position = None
+            elif is_confirmed and self._progress.is_due:
+                is_confirmed = False
+                yield Encoded((WatchKeysResponse(progress=True, position=self.position).SerializeToString(),), self._may_hide)
+            else:
+                feed.mark_up_to_date(self)
+                return
+
+    async def _snapshot(self, feed: KeyFeed) -> AsyncGenerator[Encoded, None]:
+        position, time_slice = WatchPosition(cluster_id=feed.scope, index=feed.view.index), TimeSlice()
+        for fragments, more in _in_parts(feed.view.frozen()):
+            await self.check_token()  # a slow client may take minutes
+            end = WatchKeysResponse(present=True, more=more, position=None if more else position)
+            yield Encoded(fragments, end.SerializeToString() + self._may_hide)
+            if more and time_slice.is_over():
+                await time_slice.next()
+        self.position = position
+
+    async def _wait_for_change(self, view: View) -> Reading | None:
+        version = view.loads, view.index
+        return await self._wait(lambda new: (new.views[0].loads, new.views[0].index) != version, min(MAX_WAIT_S, self._progress.left_s))
+
+
+def _in_parts(view: View) -> Iterator[tuple[list[bytes], bool]]:
+    """Yields the encoded keys of each message, and whether more messages follow."""
+    part: list[bytes] = []
+    size = 0
+    for _, fragment in view.rendered(encode_entry):
+        if part and (len(part) == MAX_PART_KEYS or size + len(fragment) > MAX_PART_BYTES):
+            yield part, True
+            part, size = [], 0
+        part.append(fragment)
+        size += len(fragment)
+    yield part, False
