@@ -680,6 +680,9 @@ class WatchLeadershipRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     HELLO_FIELD_NUMBER: _builtins.int
+    WITH_CONFIGURATION_FIELD_NUMBER: _builtins.int
+    with_configuration: _builtins.bool
+    """Also send the configuration. Port 8502, the etcd backend and versions before 0.8 ignore it."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """The client's Hello. Optional on port 8502."""
@@ -688,10 +691,11 @@ class WatchLeadershipRequest(_message.Message):
         self,
         *,
         hello: _common_pb2.Hello | None = ...,
+        with_configuration: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["hello", b"hello"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hello", b"hello"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hello", b"hello", "with_configuration", b"with_configuration"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -705,6 +709,7 @@ class WatchLeadershipResponse(_message.Message):
 
     HELLO_FIELD_NUMBER: _builtins.int
     LEADERSHIP_FIELD_NUMBER: _builtins.int
+    CONFIGURATION_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """First message."""
@@ -713,15 +718,20 @@ class WatchLeadershipResponse(_message.Message):
     def leadership(self) -> Global___Leadership:
         """The current leadership."""
 
+    @_builtins.property
+    def configuration(self) -> Global___GetConfigurationResponse:
+        """Beside the leadership, if requested: what GetConfiguration returns at this moment."""
+
     def __init__(
         self,
         *,
         hello: _common_pb2.Hello | None = ...,
         leadership: Global___Leadership | None = ...,
+        configuration: Global___GetConfigurationResponse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["event", b"event", "hello", b"hello", "leadership", b"leadership"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["configuration", b"configuration", "event", b"event", "hello", b"hello", "leadership", b"leadership"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["event", b"event", "hello", b"hello", "leadership", b"leadership"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configuration", b"configuration", "event", b"event", "hello", b"hello", "leadership", b"leadership"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_event: _TypeAlias = _typing.Literal["hello", "leadership"]  # noqa: Y015
     _WhichOneofArgType_event: _TypeAlias = _typing.Literal["event", b"event"]  # noqa: Y015

@@ -436,8 +436,11 @@ class WatchMembersRequest(_message.Message):
 
     HELLO_FIELD_NUMBER: _builtins.int
     POOL_FIELD_NUMBER: _builtins.int
+    HEARTBEATS_FIELD_NUMBER: _builtins.int
     pool: Global___Pool.ValueType
     """Which pool; default LAN."""
+    heartbeats: _builtins.bool
+    """Send an empty message every second while nothing changes. Versions before 0.8 ignore it."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """The client's Hello."""
@@ -447,10 +450,11 @@ class WatchMembersRequest(_message.Message):
         *,
         hello: _common_pb2.Hello | None = ...,
         pool: Global___Pool.ValueType = ...,
+        heartbeats: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["hello", b"hello"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hello", b"hello", "pool", b"pool"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeats", b"heartbeats", "hello", b"hello", "pool", b"pool"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

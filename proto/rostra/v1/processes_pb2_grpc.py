@@ -133,7 +133,7 @@ class ProcessServiceServicer(object):
     """
 
     def Report(self, request_iterator, context):
-        """Report stays open while a process runs. The process sends its status every second, and receives the process list and commands.
+        """Report stays open while a process runs. The process sends its status at least every 2 s, and receives the process list and commands.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -65,7 +65,7 @@ class ProcessServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ProcessServiceAsyncStub: ...
     Report: _grpc.StreamStreamMultiCallable[_processes_pb2.ReportRequest, _processes_pb2.ReportResponse]
-    """Report stays open while a process runs. The process sends its status every second, and receives the process list and commands."""
+    """Report stays open while a process runs. The process sends its status at least every 2 s, and receives the process list and commands."""
     Relay: _grpc.UnaryStreamMultiCallable[_processes_pb2.RelayRequest, _processes_pb2.RelayResponse]
     """Relay sends a command to all processes except the caller, and returns each result."""
 
@@ -75,7 +75,7 @@ class ProcessServiceAsyncStub(ProcessServiceStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Report: _aio.StreamStreamMultiCallable[_processes_pb2.ReportRequest, _processes_pb2.ReportResponse]  # type: ignore[assignment]
-    """Report stays open while a process runs. The process sends its status every second, and receives the process list and commands."""
+    """Report stays open while a process runs. The process sends its status at least every 2 s, and receives the process list and commands."""
     Relay: _aio.UnaryStreamMultiCallable[_processes_pb2.RelayRequest, _processes_pb2.RelayResponse]  # type: ignore[assignment]
     """Relay sends a command to all processes except the caller, and returns each result."""
 
@@ -88,7 +88,7 @@ class ProcessServiceServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_processes_pb2.ReportRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_processes_pb2.ReportResponse], _abc.AsyncIterator[_processes_pb2.ReportResponse]]:
-        """Report stays open while a process runs. The process sends its status every second, and receives the process list and commands."""
+        """Report stays open while a process runs. The process sends its status at least every 2 s, and receives the process list and commands."""
 
     @_abc_1.abstractmethod
     def Relay(

@@ -18,7 +18,7 @@ from typing import Final
 from prometheus_client import Gauge, Histogram
 
 from rostra.common.accepting import open_files_limit
-from rostra.common.beats import beat_after
+from rostra.common.beats import beat_after, next_beat, until_beat_s
 from rostra.common.system import O_PATH
 from rostra.common.telemetry.garbage import IDLE, Garbage
 from rostra.common.telemetry.runtime import RUNTIME, SATURATIONS
@@ -43,12 +43,13 @@ _TASKS = Gauge("rostra_tasks", "asyncio tasks of the process")
 
 async def next_round(news: asyncio.Event | None = None) -> None:
     """Waits for the next round, or until ``news`` is set, which it then clears."""
-    now = asyncio.get_running_loop().time()
+    if news is None:
+        await next_beat(ROUND_S)
+        return
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout_at(beat_after(now, ROUND_S)):
-            await (news or asyncio.Event()).wait()
-    if news is not None:
-        news.clear()
+        async with asyncio.timeout(until_beat_s(ROUND_S)):
+            await news.wait()
+    news.clear()
 
 
 async def keep_house(readiness: Callable[[], Mapping[str, bool]]) -> None:

@@ -45,6 +45,8 @@ class Vitals(Part):
 
     def __init__(self, measures: Mapping[str, Measure]) -> None:
         self._measures = measures
+        self._on_time: set[str] = set()
+        """The kinds that had no lag in the last round."""
         self._reported: dict[str, set[str]] = {}
         """By kind, the names that the present troubles concern."""
 
@@ -71,6 +73,9 @@ class Vitals(Part):
             await next_round()
 
     def _judge(self, kind: str, found: Lag | Mapping[str, Lag] | None, now: float) -> None:
+        if not found and kind in self._on_time:
+            return
+        (self._on_time.discard if found else self._on_time.add)(kind)
         lags = {"": found} if isinstance(found, Lag) else found or {}
         _LAG.labels(kind).set(max([0.0, *(now - lag.since for lag in lags.values())]))
         overdue = {about: lag for about, lag in lags.items() if now - lag.since >= PATIENCE_S}

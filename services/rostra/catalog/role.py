@@ -196,7 +196,8 @@ class CatalogRole:
 
     def _build_state_machine(self) -> None:
         consensus, hold_s, rng = self._consensus, self._settings.hold_s, self._rng
-        self._links = ServerLinks(self._identity, consensus, self._connect)
+        self.leadership = LeadershipWatch(consensus, time.monotonic, rng)
+        self._links = ServerLinks(self._identity, self.leadership.configurations, self._connect)
         self.driver = CatalogDriver(
             consensus,
             primary=not self._settings.observer,
@@ -207,7 +208,6 @@ class CatalogRole:
             has_gossip=lambda: self.members.is_current,
             unreached_servers=self._links.unreached,
         )
-        self.leadership = LeadershipWatch(consensus, time.monotonic, rng)
         patience_s = self.leadership.patience_s
         self._authors = AuthorGate(consensus, lambda: self.driver.state)
         self.writes = CommandWriter(
@@ -332,6 +332,7 @@ class CatalogRole:
             node_enforces=self._gossip_enforces,
             is_leader=lambda: self.leadership.current.is_leader,
             close=self._close,
+            configurations=self.leadership.configurations,
         )
         self.agreement = ServerAgreement(self._identity, self._consensus, self._connect, around, observer=self._settings.observer)
         self.agreement.decide()

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from rostra.common.beats import until_beat_s
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MAX_MISSING, Member, MemberChange, MemberChangeKind, MemberStatus
@@ -32,6 +33,7 @@ FETCH_KEY: Final = (
     "A member fetches the current gossip key as soon as it reaches a server: restart the client with -retry-join=ADDRESS of a server, or "
     "give a server the address of a former one"
 )
+HEARTBEAT_S: Final = 1.0
 SETTLED_POLL_S: Final = 0.25
 RELAY_FACTOR_MAX: Final = 5
 MEMBERS_IN_PART: Final = 512
@@ -176,22 +178,24 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
                     yield gossip_pb2.WatchMembersResponse(snapshot=part)
                     await asyncio.sleep(0)
                 try:
-                    async for message in self._changes(name, watch.changes, settled=settled):
+                    async for message in self._changes(name, watch.changes, settled=settled, heartbeats=request.heartbeats):
                         yield message
                 except Resync:
                     continue
 
     async def _changes(
-        self, name: str, changes: FeedSubscription[MemberChange], *, settled: bool
+        self, name: str, changes: FeedSubscription[MemberChange], *, settled: bool, heartbeats: bool
     ) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
         while True:
+            quiet_s = until_beat_s(HEARTBEAT_S) if heartbeats else None
             try:
-                async with asyncio.timeout(None if settled else SETTLED_POLL_S):
+                async with asyncio.timeout(quiet_s if settled else SETTLED_POLL_S):
                     change = await anext(changes)
                 message = gossip_pb2.MemberChange(kind=_CHANGE[change.kind], member=member_to_proto(change.member))
                 yield gossip_pb2.WatchMembersResponse(change=message)
             except TimeoutError:
-                pass
+                if heartbeats and settled:
+                    yield gossip_pb2.WatchMembersResponse()
             if not settled and self._gossip.is_settled(name):
                 settled = True
                 count = len(self._gossip.pools[name].members())

@@ -178,5 +178,10 @@ class Barriers(Generic[T]):
         """Number of waiting requests."""
         return sum(batch.requests for lane in self._lanes.values() for batch in (*lane.in_flight, *lane.waiting))
 
+    @property
+    def unsent(self) -> int:
+        """Number of requests whose barrier can be sent now."""
+        return sum([lane.filling.requests for lane in self._lanes.values() if lane.filling is not None and not lane.number])
+
     def _find(self, number: int) -> _Lane[T] | None:
         return next((lane for lane in self._lanes.values() if lane.number and lane.number == number), None)

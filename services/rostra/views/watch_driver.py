@@ -39,6 +39,7 @@ from rostra.common.role_clients.messages import (
 )
 from rostra.common.role_clients.streams import GROUP_MESSAGES
 from rostra.common.role_clients.token_messages import TokenStates
+from rostra.common.rpc.gathering import ReturningClients
 from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.telemetry.clock_check import CLIENT_PATIENCE_S, ClockCheck
 from rostra.errors import NoLeader, NotReady, NotServed, PermissionDenied, Resync, RostraError
@@ -82,6 +83,7 @@ class WatchDriver:
         self._confirmations = self.subscriptions.confirmations
         self.tokens = TokenWatch(self, self.subscriptions.history, hold_s)
         self.barriers: Barriers[asyncio.Future[Barrier]] = Barriers(positions, rng, hold_s, lambda: self._loop.create_future())
+        self._returning = ReturningClients(lambda: self.barriers.unsent)
         self.upstream = ""
         self.applied = AppliedIndex()
         self.ready = False
@@ -332,6 +334,7 @@ class WatchDriver:
             self._drop_views(upstream.address, was_put_back=is_same_cluster)
         self.subscriptions.fresh_answers = stream.fresh_answers
         self.subscriptions.finds_addresses = stream.finds_addresses
+        self.subscriptions.marks_merged_deltas = stream.marks_merged_deltas
         self.subscriptions.open(stream.cluster_id, stream.relation, tells_changes=stream.tells_changes)
         self.subscriptions.takes_questions = stream.batches
         self.tokens.open(as_topics=not stream.watches_tokens)
@@ -393,6 +396,8 @@ class WatchDriver:
                 await stream.send(*requests)
             else:
                 await self._to_send.wait()
+                if not stream.is_near:
+                    await self._returning.wait()
 
     async def _send_tokens(self, stream: WatchStream) -> None:
         """Tokens of an earlier stream go before any barrier, because they may have changed. New ones take turns with the other requests."""
@@ -515,10 +520,12 @@ class WatchDriver:
             raise Resync("the log ends before the views")
         if answer.number != UNASKED:
             self.subscriptions.history.awaited = 0  # the server has got so far, even if it names no places
+        waiting = self.barriers.depth
         reached = self.barriers.reached(answer.number, answer.index)
         self._fresh(answer.index)
         if reached is not None:
             barrier, futures = reached
+            self._returning.answered(waiting - self.barriers.depth)
             self.driver.causes.clear()
             self._loading = None
             for future in futures:

@@ -17,6 +17,7 @@ from rostra.common.role_clients.messages import WriteResult
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.rpc.deadlines import Deadlines
+from rostra.common.rpc.gathering import ReturningClients
 from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.tracing.steps import STEP
 from rostra.errors import NoLeader, NotReady, RostraError, Unavailable
@@ -43,6 +44,7 @@ class WriteDriver:
         self._deadlines: Deadlines[PendingWrite[EncodedCommand, WriteFuture]] = Deadlines(self._expire)
         self._back_off = BackOff(rng)
         self._to_send = asyncio.Event()
+        self._returning = ReturningClients(lambda: self._writes.queued)
         self._stopped = False
         self.on_hello: Callable[[WriteStream], None] = lambda stream: None
         """Called before a stream is used. Raises if it must not be."""
@@ -131,13 +133,17 @@ class WriteDriver:
                     _resolve(decided)
                 else:
                     await stream.send(batch)
+                    await self._returning.wait()
             self._to_send.clear()
             await self._to_send.wait()
+            await self._returning.wait()
 
     async def _receive(self, stream: WriteStream) -> None:
         while True:
             refused: RostraError | None = None
-            for result in await stream.receive():
+            results = await stream.receive()
+            self._returning.answered(len(results))
+            for result in results:
                 decided = self._writes.result(result)
                 if isinstance(decided, Decided):
                     self._back_off.reset()

@@ -98,9 +98,9 @@ class Writes(Generic[P, T]):
         return len(self._queue) + len(self._in_flight)
 
     @property
-    def queued(self) -> bool:
-        """Whether there are writes to send."""
-        return bool(self._queue)
+    def queued(self) -> int:
+        """The number of writes to send."""
+        return len(self._queue)
 
     def add(
         self, payload: P, size: int, future: T, now: float, deadline: float, token: str = "", client: str = "", trace: str = ""

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from rostra.common.model.consistency import Consistency
+from rostra.errors import RostraError
 from rostra.gateway.reads.read import Read
 from rostra.views.barriers import Barrier
 from rostra.views.reader import BarrierReader
@@ -27,7 +28,7 @@ class Waiting(Protocol):
 
     def answer_from_views(self, barrier: Barrier | None) -> None: ...
 
-    def await_barrier(self) -> None: ...
+    def reached(self, future: asyncio.Future[Barrier]) -> None: ...
 
     def fail(self, error: Exception) -> None: ...
 
@@ -40,9 +41,10 @@ class Batch:
         self._cached_response = cached_response
         self._consistency = consistency
         self._filling: list[Waiting] = []
+        self._waiting: dict[asyncio.Future[Barrier], list[Waiting]] = {}
 
     def join(self, cycle: Waiting) -> None:
-        """Adds a request. At the end of this turn it is answered, or told to wait for the shared barrier."""
+        """Adds a request. At the end of this turn it is answered, or waits for the shared barrier."""
         if not self._filling:
             asyncio.get_running_loop().call_soon(self._close)
         self._filling.append(cycle)
@@ -51,10 +53,33 @@ class Batch:
         batch, self._filling = self._filling, []
         barrier = self._reader.barrier_at_once(self._consistency, len(batch))
         if barrier is None:
-            for cycle in batch:
-                cycle.await_barrier()
+            self._await_barrier(batch)
         else:
             self._answer(batch, barrier)
+
+    def _await_barrier(self, batch: list[Waiting]) -> None:
+        """The hub counts and limits requests, so each one asks for the barrier."""
+        for cycle in batch:
+            try:
+                future = self._reader.barrier(self._consistency)
+            except RostraError as error:
+                cycle.fail(error)
+                continue
+            if future not in self._waiting:
+                self._waiting[future] = []
+                future.add_done_callback(self._reached)
+            self._waiting[future].append(cycle)
+
+    def _reached(self, future: asyncio.Future[Barrier]) -> None:
+        has_failed = future.cancelled() or future.exception() is not None
+        sharing = []
+        for cycle in self._waiting.pop(future):
+            if has_failed or cycle.shared_read is None:
+                future.add_done_callback(cycle.reached)
+            else:
+                sharing.append(cycle)
+        if sharing:
+            self._answer(sharing, future.result())
 
     def _answer(self, batch: list[Waiting], barrier: Barrier) -> None:
         """Answers the batch. Nothing else runs meanwhile, so equal reads get the same bytes."""

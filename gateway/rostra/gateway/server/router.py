@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Mapping
 from functools import partial
 from importlib import import_module
 from typing import Final
 from urllib.parse import quote
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.first_use import made_at_first_use
 from rostra.common.rpc.time_slices import begin_request, take_turn
@@ -67,6 +68,8 @@ class Router:
     def __init__(self, table: Table, reads: Reads, rules: Rules, guard: Guard, settings: GatewaySettings, writes: WriteQueue) -> None:
         self.prepared: dict[tuple[object, ...], Read] = {}
         self.forms: dict[tuple[object, ...], Form] = {}
+        self._targets: dict[bytes, Head] = {}
+        """The heads of targets without a name or a query. There is at most one for each route."""
         self._table = table
         self._reads = reads
         self._writes = writes
@@ -80,6 +83,8 @@ class Router:
 
     def head(self, method: str, url: bytes, headers: Mapping[str, str]) -> Head:
         """Takes the target apart, and finds its route. Raises ``Refused`` for an invalid target, or if the route cannot be loaded."""
+        if (known := self._targets.get(url)) is not None and known.method == method:
+            return replace(known, headers=headers)
         raw_path, query = split_target(url)
         path = decode_path(raw_path)
         try:
@@ -91,7 +96,10 @@ class Router:
             parameters = Parameters(query.decode("latin-1")) if query else NO_PARAMETERS
         except HttpError:
             parameters = None
-        return Head(method, url, headers, raw_path, path, query, parameters, route, path[len(prefix) :])
+        head = Head(method, url, headers, raw_path, path, query, parameters, route, path[len(prefix) :])
+        if route is not None and not head.tail and url == path.encode():
+            self._targets[url] = replace(head, headers={})
+        return head
 
     def without_blocking(self, head: Head) -> Head | None:
         """The head of the same request that waits for no change. None if it is not a blocking query."""
@@ -135,12 +143,16 @@ class Router:
         self.prepared.clear()
         self.forms.clear()
 
-    async def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Answer | StreamedAnswer:
+    def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Awaitable[Answer | StreamedAnswer]:
         """The answer of the route to an admitted request. Raises ``RostraError``."""
         assert head.route is not None
+        if head.route.is_trivial and not head.query:  # with ?dc, it calls a server
+            return head.route.handle(request)
         is_queued = head.method not in READING_METHODS and (head.path.startswith(QUEUED) or head.route.is_queued)
-        if not is_queued or not self._writes.covers(request.parameters.get("dc")):
-            return await self._run(head, request, may_block=may_block)
+        run = self._run_queued if is_queued and self._writes.covers(request.parameters.get("dc")) else self._run
+        return run(head, request, may_block=may_block)
+
+    async def _run_queued(self, head: Head, request: Request, *, may_block: bool) -> Answer | StreamedAnswer:
         size = len(request.body)
         if not self._writes.try_start(size):
             await self._writes.wait(size)

@@ -85,16 +85,8 @@ class ViewRead(Struct, eq=False):
         else:
             self._reply.send(reads.failed_answer(error))
 
-    def await_barrier(self) -> None:
-        """Waits for the barrier that all reads share, because there is none at once."""
-        if self._reply.is_gone:
-            return
-        try:
-            self._reply.door.reads.reader.barrier(self._read.consistency).add_done_callback(self._reached)
-        except RostraError as error:
-            self.fail(error)
-
-    def _reached(self, future: asyncio.Future[Barrier]) -> None:
+    def reached(self, future: asyncio.Future[Barrier]) -> None:
+        """Continues after a barrier that has failed, or if the request shares its response with no other."""
         if self._may_block:  # thousands may have gathered behind one barrier
             self._reply.door.bursts.run(partial(self._go_on, future))
         else:

@@ -16,7 +16,7 @@ from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
 from rostra.agent.process import Role
 from rostra.agent.workers import WORKER_VARIABLE
-from rostra.common.listening import UNIX
+from rostra.common.rpc.targets import UNIX
 from rostra.v1 import processes_pb2_grpc
 
 if TYPE_CHECKING:

@@ -13,6 +13,7 @@ from grpc import aio
 
 from rostra.agent.assembly import Assembly
 from rostra.common.access.levels import Resource
+from rostra.common.access.modes import AccessMode
 from rostra.common.access.questions import Question
 from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
@@ -20,7 +21,8 @@ from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server, server_address
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.access_replication import AccessReplicationClient
-from rostra.common.role_clients.catalog_stream import CatalogStreamClient
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
+from rostra.common.role_clients.messages import Pace
 from rostra.common.rpc.who_may_call import Right
 from rostra.errors import NoServers, PermissionDenied, RostraError, Unsupported
 from rostra.views.servers import ask_in_turn
@@ -28,6 +30,8 @@ from rostra.views.servers import ask_in_turn
 log = logging.getLogger("rostra.agent")
 
 LOOK_S: Final = 1.0
+REPORT_MS: Final = 10_000
+"""The stream to the catalog needs no reports. With rarer ones, gRPC would send pings instead."""
 NOTE: Final = "catalog-has-acl"
 """A file in the data folder, so that the process is not open between its start and the first answer of its catalog."""
 OFF_THERE: Final = "Permission denied: the catalog has no access control, and this process has"
@@ -98,18 +102,34 @@ class DoorRights:
             raise PermissionDenied(f"Permission denied: token with AccessorID '{accessor_id}' lacks permission '{lacking}'")
 
     async def _keep_looking(self) -> None:
+        """Polls only while the catalog serves no Watch stream. Such a stream ends whenever the catalog restarts or closes."""
         while True:
             await asyncio.sleep(LOOK_S)
+            with contextlib.suppress(RostraError, TimeoutError):
+                async with asyncio.timeout(LOOK_S) as opening, self._catalog().watch() as stream:
+                    opening.reschedule(None)
+                    await self._follow(stream)
             await self._look()
+
+    async def _follow(self, stream: WatchStream) -> None:
+        """Returns if polling must continue: the catalog is too old to name its mode, or the note could not be written."""
+        if stream.access is AccessMode.UNKNOWN:
+            return
+        await stream.send(Pace(REPORT_MS))
+        await self._switch(is_on=stream.access.has_tokens)
+        while self._note is None or self._has_note == self._is_on:
+            await stream.receive()
+
+    def _catalog(self) -> CatalogStreamClient:
+        return CatalogStreamClient(self._assembly.wiring.channel("catalog"), self._assembly.identity, "consensus")
 
     async def _look(self) -> None:
         """Only a catalog with access control has this method. While the catalog is silent, its last answer counts."""
         try:
             await AccessReplicationClient(self._assembly.wiring.channel("catalog")).status(LOOK_S)
         except Unsupported:
-            catalog = CatalogStreamClient(self._assembly.wiring.channel("catalog"), self._assembly.identity, "consensus")
             with contextlib.suppress(RostraError):  # a catalog that lacks the block beside servers that have it is closed
-                async with catalog.write() as stream:
+                async with self._catalog().write() as stream:
                     await self._switch(is_on=bool(stream.refusal))
         except RostraError:
             pass

@@ -14,7 +14,6 @@ from rostra.agent.assembly import Assembly
 from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.config.network import announced_host
 from rostra.common.beats import next_beat
-from rostra.common.listening import UNIX
 from rostra.common.model.addresses import host_port, same_host
 from rostra.common.model.lag import Lag
 from rostra.common.model.members import MemberStatus
@@ -23,6 +22,7 @@ from rostra.common.model.servers import is_server, reads_host_tags, server_addre
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.closed_connections import has_open_connections
+from rostra.common.rpc.targets import UNIX
 from rostra.consensus.service.stalls import ANNOUNCED_PORT
 from rostra.errors import FOR_CLIENTS, RostraError
 from rostra.v1.catalog_stream_pb2 import GetBarrierRequest

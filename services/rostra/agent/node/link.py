@@ -10,8 +10,10 @@ from typing import Any, Final
 
 from grpc import aio
 
+from rostra.agent.housekeeping import ROUND_S
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import SILENT_LOOKS
+from rostra.common.beats import next_beat
 from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
 from rostra.common.rpc.status import error_from_rpc, readable
@@ -24,6 +26,7 @@ from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 log = logging.getLogger("rostra.agent")
 
 REPORT_S: Final = 1.0
+"""Between the reports of a process that is not ready. A running one reports with each round of housekeeping."""
 AGAIN_S: Final = 0.25
 FIRST_ANSWER_S: Final = 3.0
 GOODBYE_S: Final = 1.0
@@ -40,7 +43,7 @@ class Link(Part):
         self._stub = ProcessServiceStub(gossip)
         self._listed: Sequence[NodeProcess] = ()
         self._failure: RostraError | None = Timeout()
-        self._silent = 0
+        self._silent_s = 0.0
         self._unsent: asyncio.Queue[ReportRequest] = asyncio.Queue(MAX_UNSENT)
         self._tried = asyncio.Event()
         self._is_stopping = False
@@ -77,7 +80,7 @@ class Link(Part):
 
     async def _keep_reporting(self) -> None:
         while True:
-            self._unsent, self._silent = asyncio.Queue(MAX_UNSENT), 0
+            self._unsent, self._silent_s = asyncio.Queue(MAX_UNSENT), 0.0
             call = self._stub.Report()
             failure: RostraError = Timeout()
             try:
@@ -102,23 +105,24 @@ class Link(Part):
             await asyncio.sleep(SILENT_LOOKS * REPORT_S if isinstance(failure, PermissionDenied) else AGAIN_S)
 
     async def _report_until_silence(self) -> None:
-        while self._silent <= SILENT_LOOKS:
-            self._silent += 1
-            self._report()
-            await asyncio.sleep(REPORT_S)
+        while self._silent_s < SILENT_LOOKS * REPORT_S:
+            period_s = ROUND_S if self._report().state == ProcessState.RUNNING.value else REPORT_S
+            self._silent_s += period_s
+            await next_beat(period_s)
 
-    def _report(self) -> None:
+    def _report(self) -> NodeProcess:
         process = self._own.describe()
         if self._is_stopping:
             process.state = ProcessState.STOPPED.value
-        with contextlib.suppress(asyncio.QueueFull):  # the next report follows in a second
+        with contextlib.suppress(asyncio.QueueFull):  # the next report follows soon
             self._unsent.put_nowait(ReportRequest(process=process))
+        return process
 
     async def _read(self, call: Any, tasks: StreamTasks) -> None:
         running: dict[int, asyncio.Task[None]] = {}
         message: ReportResponse
         async for message in call:
-            self._silent = 0
+            self._silent_s = 0.0
             for token in readable(message).tokens:
                 async for _ in self._own.outcomes(ProcessOrder(token=token)):
                     pass

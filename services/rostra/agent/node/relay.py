@@ -25,6 +25,7 @@ from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
 from rostra.agent.node.isolation import Isolation
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
+from rostra.common.beats import next_beat
 from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.identity import Identity
@@ -46,6 +47,8 @@ log = logging.getLogger("rostra.agent")
 FILE: Final = "roles.json"
 HOSTS: Final = "hosts"
 LOOK_S: Final = 1.0
+REPEAT_AFTER: Final = 2
+"""An unchanged list is sent after this many reports, to show that gossip is alive."""
 PROBE_S: Final = 2.0
 ANSWER_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "logs": None}
 """The time that the processes have for an order. For other orders it is ``SHORT_S``."""
@@ -63,8 +66,12 @@ class _Stream:
 
     def __init__(self) -> None:
         self.unsent: asyncio.Queue[ReportResponse | None] = asyncio.Queue()
+        self.unanswered = 0
+        """Reports since the last list."""
 
     def send(self, message: ReportResponse | None) -> None:
+        if message is not None and message.processes:
+            self.unanswered = 0
         if self.unsent.qsize() <= MAX_UNSENT:
             self.unsent.put_nowait(message if self.unsent.qsize() < MAX_UNSENT else None)
 
@@ -124,6 +131,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._pools = (LAN, WAN) if has_wan else (LAN,)
         self._announced = self.first_tags
         self._streams: dict[str, _Stream] = {}
+        self._published = 0
+        """The version of the roster that the processes have."""
         self._orders: dict[int, _Order] = {}
         self._order_ids = itertools.count(1)
 
@@ -213,8 +222,11 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                     ending = (ProcessState.STOPPED, "it was stopped")
                     return
                 self._roster.report(process)
+                self._publish()
                 if process_id:
-                    stream.send(ReportResponse(processes=self.processes()))
+                    stream.unanswered += 1
+                    if stream.unanswered >= REPEAT_AFTER:
+                        stream.send(ReportResponse(processes=self._roster.processes))
                 else:
                     process_id = process.id
                     self._welcome(process_id, stream)
@@ -225,6 +237,15 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             if self._streams.get(process_id) is stream:
                 self._roster.end(process_id, *ending)
                 self._part_with(process_id, ending[1])
+                self._publish()
+
+    def _publish(self) -> None:
+        """Sends the list to all processes if it has changed."""
+        if self._published != self._roster.version:
+            self._published = self._roster.version
+            message = ReportResponse(processes=self._roster.processes)
+            for stream in self._streams.values():
+                stream.send(message)
 
     def _checked(self, process: NodeProcess, known_id: str) -> NodeProcess:
         roles = set(process.roles)
@@ -254,25 +275,33 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def _keep_looking(self) -> None:
         self._roster.report(self._own.describe())
+        settled = None  # the state that is stored and announced
         while True:
-            for process in self._roster.processes:
-                if process.id in self._streams and process.state == ProcessState.DOWN.value:
-                    self._part_with(process.id, process.reason)
-            self._hosts.follow(self._roster.processes)
-            await self._store()
-            await self._announce()
+            state = (self._roster.version, self._roster.is_unchecked)
+            if state != settled:
+                for process in self._roster.processes:
+                    if process.id in self._streams and process.state == ProcessState.DOWN.value:
+                        self._part_with(process.id, process.reason)
+                self._publish()
+                self._hosts.follow(self._roster.processes)
+                is_stored = await self._store()
+                settled = state if await self._announce() and is_stored else None
             # The roster counts looks as seconds, which matters only for other processes.
-            await (asyncio.sleep(LOOK_S) if self._elsewhere or len(self._roster.processes) > 1 else next_round())
+            await (next_beat(LOOK_S) if self._elsewhere or len(self._roster.processes) > 1 else next_round())
             self._roster.report(self._own.describe())
             self._roster.look()
 
-    async def _announce(self) -> None:
-        """A failure is tried again at the next look."""
+    async def _announce(self) -> bool:
+        """Returns False if the next look must repeat it: after a failure, and while a process has a problem."""
         of_local = {each.kind for process in self._roster.processes if "local" in process.roles for each in troubles_of(process)}
         await self._isolation.look(asyncio.get_running_loop().time(), is_stale="stale_views" in of_local)
+        is_final = not any(each.troubles for each in self._roster.processes)
         for pool in self._pools:
-            with contextlib.suppress(RostraError):
+            try:
                 await self._announce_in(pool)
+            except RostraError:
+                is_final = False
+        return is_final
 
     async def _announce_in(self, pool: str) -> None:
         """Omits the role states, then troubles, while the tags are too long: the servers depend on the tags for lost roles and hosts."""
@@ -305,7 +334,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         roles = [RoleProcess(role, ProcessState(each.state)) for each in self._roster.processes for role in each.roles]
         return {ROLES_TAG: roles_tag(roles)}
 
-    async def _store(self) -> None:
+    async def _store(self) -> bool:
+        """Returns whether the file is up to date."""
         expected: _Stored = {**self._roster.to_expect}
         if self._hosts.by_role:
             expected[HOSTS] = dict(self._hosts.by_role)
@@ -313,11 +343,12 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             with contextlib.suppress(OSError):  # a full disk must not end gossip
                 await on_disk(replace_file, self._folder / FILE, msgspec.json.encode(expected))
                 self._stored = expected
+        return self._folder is None or expected == self._stored
 
     async def _keep_probing(self) -> None:
         """A process of version 0.2 does not report. It is known by its socket, and so is one that has left its socket behind."""
         while True:
-            await asyncio.sleep(PROBE_S)
+            await next_beat(PROBE_S)
             if self._folder is not None:
                 sockets = {role: self._folder / f"{role}.sock" for role in self._elsewhere if not self._roster.is_reported(role)}
                 await asyncio.gather(*(self._probe(role, path) for role, path in sockets.items()))

@@ -21,6 +21,7 @@ from rostra.v1.processes_pb2 import NodeProcess
 OBSERVER: Final = "observer"
 ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway", OBSERVER)
 """In the order of the list."""
+_UP: Final = frozenset(state.value for state in ProcessState if state.is_up)
 MAX_PROCESSES: Final = 64
 MAX_DESCRIPTION_BYTES: Final = 4096
 SILENT_LOOKS: Final = 10
@@ -51,13 +52,15 @@ class _Entry(Struct):
 
     @property
     def is_up(self) -> bool:
-        return ProcessState(self.process.state).is_up
+        return self.process.state in _UP
 
 
 class Roster:
     """``expected`` has the roles that the node must have, and for each whether it was lacking when gossip last ran."""
 
     def __init__(self, own: NodeProcess, expected: Mapping[str, bool]) -> None:
+        self.version = 0
+        """Grows with each change of the list. Free disk space does not count, because it changes constantly."""
         self._own_roles = frozenset(own.roles)
         self._entries: dict[str, _Entry] = {}
         self._unchecked = UNCHECKED_LOOKS if expected.get("local") else 0
@@ -70,11 +73,16 @@ class Roster:
         return sorted((entry.process for entry in self._entries.values()), key=lambda each: (ROLES.index(each.roles[0]), each.name))
 
     @property
+    def is_unchecked(self) -> bool:
+        """Whether no local role has reported for ``UNCHECKED_LOOKS``."""
+        return self._unchecked >= UNCHECKED_LOOKS
+
+    @property
     def lacking(self) -> list[str]:
         """The roles whose absence the servers must know of."""
         lacks = {
             "catalog": self.has_lost("catalog"),
-            "local": self._unchecked >= UNCHECKED_LOOKS and "local" in self._roles(self._entries.values()),
+            "local": self.is_unchecked and "local" in self._roles(self._entries.values()),
         }
         return [role for role, is_lacking in lacks.items() if is_lacking]
 
@@ -91,7 +99,7 @@ class Roster:
 
     def is_reported(self, role: str) -> bool:
         """Whether a process with this role describes itself."""
-        return role in self._roles(entry for entry in self._entries.values() if entry.is_up and entry.process.version)
+        return any(role in entry.process.roles and entry.is_up and entry.process.version for entry in self._entries.values())
 
     def expect(self, role: str, *, is_down: bool = False) -> None:
         """Lists a role that no listed process has."""
@@ -99,6 +107,7 @@ class Roster:
             state = ProcessState.DOWN if is_down else ProcessState.UNKNOWN
             reason = "it has not reported since gossip started"
             self._entries[role] = _Entry(NodeProcess(id=role, name=role, roles=[role], state=state.value, reason=reason))
+            self.version += 1
 
     def report_older(self, role: str, address: str) -> None:
         """Takes a process that answers at the socket of a role, but does not report."""
@@ -115,6 +124,9 @@ class Roster:
             if len(self._entries) >= MAX_PROCESSES:
                 raise Busy(f"a node has at most {MAX_PROCESSES} processes")
         process.name = known.process.name if known is not None else self._free_name(process.roles[0])
+        if known is not None and known.process.HasField("disk") and process.HasField("disk"):
+            known.process.disk.CopyFrom(process.disk)
+        self.version += known is None or known.process != process
         self._entries[process.id] = _Entry(process)
         if "local" in process.roles and process.has_started:
             self._unchecked = 0
@@ -124,6 +136,7 @@ class Roster:
         entry = self._entries.get(process_id)
         if entry is not None and (entry.is_up or entry.process.state == ProcessState.UNKNOWN.value):
             entry.process.state, entry.process.reason = state.value, reason
+            self.version += 1
             if state is ProcessState.STOPPED and self._is_spare(entry):
                 del self._entries[process_id]
 
@@ -136,6 +149,7 @@ class Roster:
                 self.end(process_id, ProcessState.DOWN, "it does not answer")
             if entry.silent > SPARE_LOOKS and self._is_spare(entry):
                 del self._entries[process_id]
+                self.version += 1
 
     def _replace(self, roles: Collection[str]) -> None:
         """Takes each role from one process that has ended, or that has never described itself."""

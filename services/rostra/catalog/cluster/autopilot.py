@@ -274,7 +274,7 @@ class Autopilot:
         """Runs until cancelled."""
         while True:
             try:
-                await self._look(asyncio.get_running_loop().time())
+                await self._look()
             except RostraError as error:
                 self._tell(f"raft membership not changed: {error}")
             await next_beat(INTERVAL_S)
@@ -307,12 +307,13 @@ class Autopilot:
         absent = {member.node_id for member in configuration.members} - {server.tags.get("id") for server in listed}
         return self._absences.look(absent, now, has_leader=bool(configuration.leader_id), gossip_for_s=self._members.current_for_s)
 
-    async def _look(self, now: float) -> None:
+    async def _look(self) -> None:
         try:
-            configuration = await self._consensus.get_configuration(timeout_s=1.0)
+            configuration = await self._leadership.configurations.get_configuration(timeout_s=1.0)
         except RostraError:
             metrics.show_autopilot(None)
             raise
+        now = asyncio.get_running_loop().time()
         listed = self._servers(configuration)
         servers = servers_by_id(listed, configuration)
         leaving = self._departures.look(configuration, servers, now)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -25,7 +26,7 @@ MAX_REAPED: Final = 16_384
 """Most reaped members remembered. The oldest are forgotten first."""
 ASK_EVERY_S: Final = 1.0
 ANSWER_S: Final = 2.0
-"""Gossip counts as unreachable if it takes longer to answer. Its stream alone does not show that it hangs."""
+"""Gossip counts as unreachable if it takes longer to answer."""
 
 
 class MemberTracker:
@@ -42,6 +43,7 @@ class MemberTracker:
         self.changed = asyncio.Event()
         self._gossip = gossip
         self._rng = rng
+        self._heartbeat_at = -math.inf
         self._members: dict[str, Member] = {}
         self._spellings: dict[str, set[str]] = {}
         """The names with capital letters, by folded name."""
@@ -123,15 +125,21 @@ class MemberTracker:
             await asyncio.sleep(backoff.next_delay_s())
 
     async def _follow(self, backoff: BackOff) -> None:
-        async for event in self._gossip.watch_members():
+        async for event in self._gossip.watch_members(on_heartbeat=self._note_heartbeat):
             backoff.reset()
             self._take(event)
 
+    def _note_heartbeat(self) -> None:
+        self._heartbeat_at = asyncio.get_running_loop().time()
+
     async def _keep_asking(self) -> None:
-        """Raises when gossip does not answer."""
+        """Raises when gossip does not answer. It is asked only while it sends no heartbeats. The delay of a heartbeat counts toward the
+        time limit."""
         while True:
             await next_beat(ASK_EVERY_S)
-            await self._gossip.check_answers(ANSWER_S)
+            overdue_s = asyncio.get_running_loop().time() - self._heartbeat_at - ASK_EVERY_S
+            if overdue_s > ASK_EVERY_S / 4:
+                await self._gossip.check_answers(ANSWER_S - overdue_s if overdue_s < 1.25 * ASK_EVERY_S else ANSWER_S)
 
     def _take(self, event: MemberEvent) -> None:
         match event:

@@ -10,6 +10,7 @@ from typing import Final
 
 from grpc import aio
 
+from rostra.catalog.driver.configurations import Configurations
 from rostra.catalog.serving.datacenters import ConnectElsewhere
 from rostra.common.beats import next_beat
 from rostra.common.model.consistency import Contact
@@ -24,7 +25,7 @@ RESPONSE_S: Final = 2.0
 class ServerLinks:
     """The result of the last check."""
 
-    def __init__(self, identity: Identity, consensus: ConsensusClient, connect: ConnectElsewhere) -> None:
+    def __init__(self, identity: Identity, consensus: Configurations, connect: ConnectElsewhere) -> None:
         self._identity = identity
         self._consensus = consensus
         self._connect = connect

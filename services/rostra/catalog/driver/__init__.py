@@ -14,6 +14,6 @@
 ``listing``         a publisher's records and their bytes, in the order of a gRPC list
 ``topic_parts``     the publishers of one topic: tokens that see the same share one
 ``read_rounds``     waits until the state is as fresh as a read demands
-``leadership``      the current leader, as consensus reports it
+``leadership``      the current leader, as consensus reports it; ``configurations`` has the servers
 ``log_time``        notices steps of the wall clock, and a log that is dated ahead
 """

@@ -7,6 +7,7 @@ import random
 from collections.abc import Callable
 from typing import Final
 
+from rostra.catalog.driver.configurations import Configurations
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.consensus import ConsensusClient, Leadership
 from rostra.common.rpc.back_off import BackOff
@@ -20,6 +21,7 @@ class LeadershipWatch:
 
     def __init__(self, consensus: ConsensusClient, clock: Callable[[], float], rng: random.Random) -> None:
         self.current = NO_LEADER
+        self.configurations = Configurations(consensus)
         self._consensus = consensus
         self._clock = clock
         self._rng = rng
@@ -33,11 +35,12 @@ class LeadershipWatch:
         backoff = BackOff(self._rng)
         while True:
             try:
-                async for leadership in self._consensus.watch_leadership():
+                async for leadership in self._consensus.watch_leadership(self.configurations.take):
                     backoff.reset()
                     self._take(leadership)
             except RostraError:
                 pass  # the driver also depends on consensus, and logs the reason
+            self.configurations.take(None)
             self._lose()
             await asyncio.sleep(backoff.next_delay_s())
 

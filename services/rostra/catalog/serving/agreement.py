@@ -15,6 +15,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.catalog.driver.configurations import Configurations
 from rostra.catalog.serving.datacenters import ConnectElsewhere
 from rostra.common.access.modes import AccessMode, disagreement
 from rostra.common.beats import until_beat_s
@@ -48,6 +49,7 @@ class Surroundings(Struct, frozen=True, kw_only=True):
     node_enforces: Callable[[], bool]
     is_leader: Callable[[], bool]
     close: Callable[[str], None]
+    configurations: Configurations | None = None
 
 
 class ServerAgreement:
@@ -114,7 +116,9 @@ class ServerAgreement:
                 self._wake.clear()
                 with contextlib.suppress(RostraError):  # the driver also depends on consensus, and logs the reason
                     has_joined = self._around.is_leader() or self._around.has_records()
-                    configuration = await self._consensus.get_configuration(timeout_s=INTERVAL_S)
+                    # Until the catalog is cleared, the configuration must be newer than ``has_joined``.
+                    reports = self._around.configurations if self._is_cleared and not self._refusal else None
+                    configuration = await (reports or self._consensus).get_configuration(timeout_s=INTERVAL_S)
                     self._take(configuration, has_joined=has_joined)
                     await self._hand_over(configuration)
                 for address in following.keys() - self._servers.keys():

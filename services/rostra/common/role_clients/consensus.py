@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import zlib
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import aclosing
 from typing import Any, Final
 
@@ -109,14 +109,17 @@ class ConsensusClient:
         hello = consensus_pb2.AttachRequest(hello=self._hello(cluster_id))
         return AttachStream(self._stub.Attach, hello, consensus_pb2.AttachRequest(open=place))
 
-    async def watch_leadership(self) -> AsyncIterator[Leadership]:
-        """Yields the current leader, then each new one, until the caller stops or the server fails."""
-        request = consensus_pb2.WatchLeadershipRequest(hello=self._hello())
+    async def watch_leadership(self, on_configuration: Callable[[Configuration], None] | None = None) -> AsyncIterator[Leadership]:
+        """Yields the current leader, then each new one, until the caller stops or the server fails. ``on_configuration`` is called
+        before each, if the server supports that."""
+        request = consensus_pb2.WatchLeadershipRequest(hello=self._hello(), with_configuration=on_configuration is not None)
         async with aclosing(messages_of(self._stub.WatchLeadership, request)) as messages:
             async for message in messages:
                 if message.HasField("hello"):
                     check_hello(message.hello)
                 elif message.HasField("leadership"):
+                    if on_configuration is not None and message.HasField("configuration"):
+                        on_configuration(configuration_from_proto(message.configuration))
                     yield _leadership(message.leadership)
 
     async def get_status(self, timeout_s: float = HOLD_S) -> ConsensusStatus:

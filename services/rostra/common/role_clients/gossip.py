@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Final, TypeAlias
 
@@ -174,12 +174,15 @@ class GossipClient:
             settled = answer.settled
         return members, settled
 
-    async def watch_members(self, pool: str = LAN) -> AsyncIterator[MemberEvent]:
+    async def watch_members(self, pool: str = LAN, on_heartbeat: Callable[[], None] | None = None) -> AsyncIterator[MemberEvent]:
         """Yields the complete list, then the changes in order. Another complete list replaces everything before it."""
-        request = gossip_pb2.WatchMembersRequest(hello=self._hello, pool=_pool(pool))
+        request = gossip_pb2.WatchMembersRequest(hello=self._hello, pool=_pool(pool), heartbeats=on_heartbeat is not None)
         parts: list[Member] = []
         async with aclosing(messages_of(self._stub.WatchMembers, request)) as messages:
             async for message in messages:
+                if on_heartbeat is not None and message.WhichOneof("event") is None:
+                    on_heartbeat()
+                    continue
                 event = _member_event(message)
                 if isinstance(event, Members):
                     parts += event.members

@@ -32,6 +32,7 @@
 ``timeouts``            a timeout that can be extended each time it is due
 ``back_off``            the delay before the next attempt
 ``first_answer``        one request to several servers, for reads that must not wait for one that hangs
+``gathering``           lets concurrent requests share a message to another process
 ``hold_time``           how long a request waits for a leader
 ``stream_tasks``        tasks that run beside the generator of a stream
 ``time_slices``         shares out the turns of the event loop: long work in slices, and a limit on short steps

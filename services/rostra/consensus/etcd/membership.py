@@ -23,6 +23,8 @@ NOT_HERE: Final = "is not possible with the log in etcd: a server joins automati
 class EtcdMembership:
     """Any server can answer and remove, since all of them follow the same keys."""
 
+    knows_progress = False
+
     def __init__(self, consensus: EtcdConsensus, access: Access, peers: Peers) -> None:
         self._consensus = consensus
         self._access = access

@@ -23,6 +23,8 @@ _ACTIONS: Final = {
 class RaftMembership:
     """Answers from Raft's configuration. Passes on to the leader what only the leader can do."""
 
+    knows_progress = True
+
     def __init__(self, consensus: Consensus, peers: Peers) -> None:
         self._consensus = consensus
         self._peers = peers

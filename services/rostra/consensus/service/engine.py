@@ -113,6 +113,9 @@ class Engine(Protocol):
 class Membership(Protocol):
     """The operators' part of ``ConsensusService``. The requests stay messages, since a server may pass them on to the leader."""
 
+    knows_progress: bool
+    """Whether ``get_configuration`` returns without asking other servers."""
+
     async def get_configuration(self, request: consensus_pb2.GetConfigurationRequest) -> consensus_pb2.GetConfigurationResponse:
         """The members, with what the leader knows of each. ``from_leader``: raises ``NoLeader`` if there is none."""
         ...

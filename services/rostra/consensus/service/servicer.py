@@ -113,14 +113,14 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
     def _start_proposals(
         self,
         proposals: list[consensus_pb2.Proposal],
-        sender: str,
+        sender: common_pb2.Hello,
         answers: Answers[consensus_pb2.ProposeResponse],
         late: _LateResults,
         deadlines: Deadlines[asyncio.Future[list[Outcome]]],
     ) -> None:
         """Proposes a group of commands. On the leader this needs no task and no timer for the group. Other servers forward the group."""
         first = proposals[0]
-        forwarded_by, timeout_s = (sender or "unknown") if first.forwarded else "", first.timeout_ms / 1000 or HOLD_S
+        forwarded_by, timeout_s = (sender.node.id or "unknown") if first.forwarded else "", first.timeout_ms / 1000 or HOLD_S
         steps = _begin_steps(proposals)
         try:
             decided = self._engine.propose_if_leader(
@@ -139,7 +139,8 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
         def answer(decided: asyncio.Future[list[Outcome]]) -> None:
             deadlines.discard(decided)
             outcomes = _outcomes(decided, len(proposals), timeout_s)
-            end = late.add if first.forwarded and all(isinstance(outcome, Committed) for outcome in outcomes) else answers.end
+            is_for_catalog = first.forwarded or sender.role == "catalog"
+            end = late.add if is_for_catalog and all(isinstance(outcome, Committed) for outcome in outcomes) else answers.end
             end(_proposal_results(proposals, outcomes, steps))
 
         decided.add_done_callback(answer)
@@ -259,7 +260,12 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
                 if coming.done():
                     coming.result()
                     coming = asyncio.ensure_future(anext(changes))
-                yield consensus_pb2.WatchLeadershipResponse(leadership=self._leadership(self._engine.leadership))
+                configuration = None
+                if request.with_configuration and self._membership.knows_progress:
+                    configuration = await self.GetConfiguration(consensus_pb2.GetConfigurationRequest(), context)
+                yield consensus_pb2.WatchLeadershipResponse(
+                    leadership=self._leadership(self._engine.leadership), configuration=configuration
+                )
         finally:
             coming.cancel()
 
@@ -303,13 +309,14 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
     async def Bootstrap(self, request: consensus_pb2.BootstrapRequest, context: Any) -> consensus_pb2.BootstrapResponse:
         return self._membership.bootstrap(request)
 
-    async def _welcome(self, requests: AsyncIterator[Any]) -> str:
-        """Returns the node ID of the sender."""
+    async def _welcome(self, requests: AsyncIterator[Any]) -> common_pb2.Hello:
+        """Returns the Hello of the sender."""
         first = await _next(requests)
         if first.WhichOneof("content") != "hello":
             raise BadRequest("the first message of a stream must be Hello", field="hello")
         check_hello(first.hello, self._cluster_id)
-        return str(first.hello.node.id)
+        hello: common_pb2.Hello = first.hello
+        return hello
 
     def _leadership(self, leadership: Leadership) -> consensus_pb2.Leadership:
         return leadership_to_proto(leadership, last_contact_s=self._engine.last_contact_s, commit_index=self._engine.view.commit_index)
@@ -352,7 +359,7 @@ def _proposal_results(
 
 
 class _LateResults:
-    """Results of proposals that another server forwarded for its catalog. There, a write is done when it is applied. So the new commit
+    """Successful results for a catalog, on this server or another one. There, a write is done when it is applied. So the new commit
     index should arrive first, and the results go together."""
 
     def __init__(self, answers: Answers[consensus_pb2.ProposeResponse]) -> None:

@@ -10,6 +10,7 @@ import pytest
 from rostra.common.model.consistency import Consistency
 from rostra.gateway.reads.batches import Batch
 from rostra.views.barriers import Barrier
+from tests.support.waiting import until
 
 from ..conftest import World
 from ..server.dialects import fill
@@ -43,8 +44,8 @@ class Cycle:
     def answer_from_views(self, barrier: Barrier) -> None:
         self.got.append(barrier)
 
-    def await_barrier(self) -> None:
-        self.got.append("waits")
+    def reached(self, future) -> None:
+        self.got.append("continues")
 
     def fail(self, error: Exception) -> None:
         self.got.append(error)
@@ -102,11 +103,23 @@ async def test_a_defect_is_the_answer_of_who_met_it_alone() -> None:
     assert [each.got for each in (cycles[0], cycles[2])] == [[b"web 2"], [b"db 2"]]
 
 
-async def test_where_nobody_knows_at_once_each_waits_for_the_hub() -> None:
+@pytest.mark.parametrize("fails", [False, True])
+async def test_equal_reads_share_the_response_after_their_own_remote_barrier(fails) -> None:
     bench = Bench(knows=False)
-    cycles = [bench.arrive("a", "nodes"), bench.arrive("b", None)]
+    first, second = asyncio.Future(), asyncio.Future()
+    bench.reader.barrier = lambda _: first
+    cycles = [bench.arrive("a", "nodes"), bench.arrive("b", "nodes"), bench.arrive("c", None)]
     await asyncio.sleep(0)
-    assert [each.got for each in cycles] == [["waits"], ["waits"]]
+    bench.reader.barrier = lambda _: second
+    later = bench.arrive("d", "nodes")
+    await asyncio.sleep(0)
+    if fails:
+        first.set_exception(TimeoutError())
+    else:
+        first.set_result(Barrier(Consistency.DEFAULT, 1, 2, 3))
+    await until(lambda: cycles[2].got)
+    assert [each.got for each in cycles] == [["continues" if fails else b"nodes 2"]] * 2 + [["continues"]]
+    assert (bench.encoded, later.got) == ([] if fails else ["nodes"], [])
 
 
 @pytest.mark.ci

@@ -78,6 +78,8 @@ class Route(Struct, frozen=True):
     """It changes nothing, although its method is not GET."""
     is_queued: bool = False
     """It uses the write queue, although its path does not do so at every gateway."""
+    is_trivial: bool = False
+    """Its handler costs less than waiting for a time slice, whatever the size of the cluster."""
     answers_unchecked: bool = False
     """If no server can check the token, the request goes on with the rights ``UNCHECKED``. The handler must then read no views."""
 

@@ -21,7 +21,7 @@ class StatusReads(Subject):
     def routes(self) -> Sequence[Route]:
         route = partial(Route, rights=NO_RIGHTS, parameters=("dc",), checks=(check_read_parameters,), rated=Rated.OPERATOR)
         return [
-            route("GET", "/v1/status/leader", "Returns the Raft leader.", self.leader),
+            route("GET", "/v1/status/leader", "Returns the Raft leader.", self.leader, is_trivial=True),
             route("GET", "/v1/status/peers", "Lists the Raft peers.", self.peers),
         ]
 
