@@ -107,11 +107,11 @@ ACCESS_STAGES: Final = ("policies", "tokens")
 def stages() -> Iterator[tuple[str, Iterator[Http]]]:
     """The requests of a stage may be sent in any order."""
     nodes = ({"Node": f"node-{node}", "Address": address(node), "Meta": {"rack": f"r{node % 40}"}} for node in range(NODES))
-    yield "nodes", _transactions({"Node": {"Verb": "set", "Node": node}} for node in nodes)
+    yield "nodes", transactions({"Node": {"Verb": "set", "Node": node}} for node in nodes)
     placed = [(service(number), node) for number in range(SERVICE_SETS * SERVICES) for node in nodes_of(number)]
     placed += [(name, node) for name, count in LARGE.items() for node in range(count)]
-    yield "instances", _transactions(operation for name, node in placed for operation in instance(name, node))
-    yield "keys", _transactions(map(set_key, range(KEYS)))
+    yield "instances", transactions(operation for name, node in placed for operation in instance(name, node))
+    yield "keys", transactions(map(set_key, range(KEYS)))
     yield "policies", (http("PUT", "/v1/acl/policy", {"Name": f"team-{team}", "Rules": _rules(team)}) for team in range(TEAMS))
     tokens = ({"SecretID": token(number), "Policies": [{"Name": f"team-{number % TEAMS}"}]} for number in range(TOKENS))
     yield "tokens", (http("PUT", "/v1/acl/token", body) for body in tokens)
@@ -129,7 +129,7 @@ def _rules(team: int) -> str:
     return "\n".join(f'{kind}_prefix "{prefix}" {{ policy = "{policy}" }}' for kind, prefix, policy in rules)
 
 
-def _transactions(operations: Iterable[dict[str, Any]]) -> Iterator[Http]:
+def transactions(operations: Iterable[dict[str, Any]]) -> Iterator[Http]:
     source = iter(operations)
     while part := list(itertools.islice(source, IN_TRANSACTION)):
         yield http("PUT", "/v1/txn", part)

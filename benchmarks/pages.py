@@ -12,7 +12,26 @@ import lost_leader_page
 import msgspec
 import plots
 from rows import CONSUL, Row
-from targets import ETCD, GRPC, GUARDED, LARGE, LIMITS, OPEN, TARGETS
+from targets import (
+    CPU_TIME,
+    ETCD,
+    FOOTPRINT,
+    GRPC,
+    GUARDED,
+    LARGE,
+    LATENCY,
+    LAYOUTS,
+    LIMITS,
+    ONE_PROCESS,
+    OPEN,
+    PAIRED,
+    RATE,
+    RELEASE,
+    REPLICA,
+    SEPARATE,
+    TARGETS,
+    layout_row,
+)
 
 FOLDER: Final = "docs/benchmarks/"
 SAMPLES: Final = f"{FOLDER}samples.json"
@@ -23,6 +42,10 @@ HEADLINES: Final = {
     "DNS, repeated names": (OPEN, "DNS, 3,000 services, warm"),
     "DNS, new names": (OPEN, "DNS, 3,000 services, cold"),
     "KV reads over HTTP": (OPEN, "KV reads, warm"),
+    "`/v1/catalog/nodes`, one server": (LAYOUTS, layout_row(ONE_PROCESS, "`/v1/catalog/nodes`")),
+    "`NAME.node.consul`, one server": (LAYOUTS, layout_row(ONE_PROCESS, "`NAME.node.consul`")),
+    "`/v1/catalog/nodes`, one server, separate processes": (LAYOUTS, layout_row(SEPARATE, "`/v1/catalog/nodes`")),
+    "`NAME.node.consul`, one server, separate processes": (LAYOUTS, layout_row(SEPARATE, "`NAME.node.consul`")),
     "p99 latency at 200 requests/s": (OPEN, "200 requests/s: p99 latency"),
     "Notifying 400 gRPC watchers (CPU time)": (GRPC, "400 gRPC watchers vs. `?cached`: CPU time"),
     "KV write over gRPC (CPU time)": (ETCD, "gRPC KV writes: CPU time"),
@@ -86,7 +109,7 @@ def files(report: Report, root: Path) -> dict[str, str]:
 
 
 def _heading(part: str) -> str:
-    return part if part.startswith("gRPC") else part[0].upper() + part[1:]
+    return part if part.startswith(("gRPC", "p99")) else part[0].upper() + part[1:]
 
 
 def _patroni(found: lost_leader_page.Results) -> str:
@@ -116,12 +139,41 @@ def results(report: Report) -> str:
         baselines = {row.peer for row in part.rows if row.peers}
         baseline = next(iter(baselines)) if len(baselines) == 1 else "Baseline"
         heads = ["Benchmark", "rostra", baseline, "Ratio", "Samples", "Target", "Met", *(["Longest stall"] if name == LARGE else [])]
-        lines = [cells(row, name_baseline=len(baselines) > 1) for row in part.rows]
+        lines = [cells(row, name_baseline=len(baselines) > 1) for row in part.rows if name != LAYOUTS or row.wanted]
         lines += [[target, MISSING] for target in _targets(name) if part.find(target) is None]
         texts.append(f"## {_heading(name)}\n")
         texts += [f"**Failed: {what}** ({error}).\n" for what, error in part.problems.items()]
-        texts += [f"![Ratios: {name}]({PLOTS[name]})\n", _table(heads, lines), _table(("Environment", ""), list(part.about.items()))]
+        texts += _layout_tables(part) if name == LAYOUTS else [f"![Ratios: {name}]({PLOTS[name]})\n"]
+        texts += [_table(heads, lines), _table(("Environment", ""), list(part.about.items()))]
     return "\n".join(filter(None, texts))
+
+
+def _layout_tables(part: Part) -> list[str]:
+    """Returns one table for each measure, with a column for each layout."""
+    layouts = (ONE_PROCESS, PAIRED, SEPARATE, REPLICA)
+    texts = [f"Each cell shows the median, followed by its ratios to Consul and to {RELEASE} in the same layout.\n"]
+    for measure in (RATE, CPU_TIME, LATENCY, FOOTPRINT):
+        names = dict.fromkeys(row.name.split(": ")[1] for row in part.rows if row.name.endswith(f": {measure} vs. {CONSUL}"))
+        lines = [[name, *(_layout_cell(part, layout, name, measure) for layout in layouts)] for name in names]
+        texts.append(_table([_heading(each) for each in (measure, *layouts)], lines))
+    return texts
+
+
+def _layout_cell(part: Part, layout: str, name: str, measure: str) -> str:
+    consul, release = (part.find(layout_row(layout, name, measure, peer)) for peer in (CONSUL, RELEASE))
+    if consul is None or release is None:
+        return MISSING
+    return f"{_figure([consul.value], consul.unit)} ({_median_ratio(consul)}; {_median_ratio(release)})"
+
+
+def _separate_cost(part: Part) -> list[str]:
+    def figure(layout: str, name: str) -> str:
+        row = part.find(layout_row(layout, name, FOOTPRINT))
+        return "" if row is None else _figure([row.value], row.unit)
+
+    figures = [figure(layout, name) for layout in (SEPARATE, ONE_PROCESS) for name in ("anonymous memory", "CPU time")]
+    sentence = "An idle server with separate processes uses {} of memory and {} of CPU time, compared with {} and {} in one process."
+    return [sentence.format(*figures)] if all(figures) else []
 
 
 def cells(row: Row, *, name_baseline: bool = False) -> list[str]:
@@ -148,12 +200,18 @@ def headlines(report: Report) -> str:
             lines.append([title, _figure([row.value], row.unit), baseline, _comparison(row)])
     wins = f"{_wins(report, CONSUL)}, and {_wins(report, 'etcd')}"
     sentences = [
-        f"Across [all benchmarks]({FOLDER}README.md), {_release(report[OPEN])} wins {wins}.",
+        *_separate_cost(report[LAYOUTS]),
+        f"Across [all benchmarks]({FOLDER}README.md) except the layouts, {_release(report[OPEN])} wins {wins}.",
     ]
     for name, other in report.items():
         if other.rows and _release(other) != _release(report[OPEN]):
             sentences.append(f"The results under *{_heading(name)}* were measured with {_release(other)}.")
     return "\n".join([_table(("Benchmark", "rostra", "Compared with", "rostra is"), lines), *sentences, "", verdict(report)])
+
+
+def _judged(report: Report) -> list[Part]:
+    """The layouts repeat each request twelve times, and would outweigh the other parts."""
+    return [part for name, part in report.items() if name != LAYOUTS]
 
 
 def _compared_with(system: str, parts: Iterable[Part]) -> list[Row]:
@@ -162,7 +220,7 @@ def _compared_with(system: str, parts: Iterable[Part]) -> list[Row]:
 
 
 def _wins(report: Report, system: str) -> str:
-    rows = _compared_with(system, report.values())
+    rows = _compared_with(system, _judged(report))
     return f"{sum(plots.advantage(row) > 1 for row in rows)} of {len(rows)} comparisons with {system}"
 
 
@@ -184,7 +242,7 @@ def _comparison(row: Row) -> str:
 
 def verdict(report: Report) -> str:
     """Lists the request types by whether rostra wins most of their rows. Parts that measured another version do not count."""
-    rows = _compared_with(CONSUL, (part for part in report.values() if _release(part) == _release(report[OPEN])))
+    rows = _compared_with(CONSUL, (part for part in _judged(report) if _release(part) == _release(report[OPEN])))
     kinds: dict[str, list[str]] = {"faster": [], "slower": []}
     for kind, pattern in KINDS.items():
         if won := [plots.advantage(row) > 1 for row in rows if re.search(pattern, row.name)]:
@@ -202,10 +260,16 @@ def _figure(samples: Sequence[float], unit: str) -> str:
 def _ratio(row: Row) -> str:
     if row.ratio is None:
         return ""
-    text = _number(row.ratio, 2)
     ends = (min(row.ratios), max(row.ratios)) if row.ratios else (row.ratio, row.ratio)
     spread = _range([_number(end, 2) for end in ends])
-    return (f"**{text}**" if plots.advantage(row) < 1 else text) + spread
+    return _median_ratio(row) + spread
+
+
+def _median_ratio(row: Row) -> str:
+    if row.ratio is None:
+        return MISSING
+    text = _number(row.ratio, 2)
+    return f"**{text}**" if plots.advantage(row) < 1 else text
 
 
 def _range(ends: Sequence[str]) -> str:

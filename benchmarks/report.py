@@ -37,6 +37,7 @@ import grpc_cluster
 import grpc_lists
 import grpc_load
 import grpc_watches
+import layouts
 import machine
 import msgspec
 import node_names
@@ -46,8 +47,9 @@ from fleet_cluster import Stages, running_fleet
 from grpc_load import Benchmark
 from http_agents import Program, programs
 from large import Large
+from layout_nodes import COMMANDS, running_node
 from rows import CONSUL, Row, cost_row
-from targets import ETCD, GRPC, GUARDED, LARGE, LONGEST_TURN, OPEN, TARGETS
+from targets import ETCD, GRPC, GUARDED, LARGE, LAYOUTS, LONGEST_TURN, OPEN, RELEASE_COMMIT, TARGETS
 
 ROOT: Final = Path(__file__).parents[1]
 ROW_S: Final = 180.0
@@ -57,7 +59,7 @@ ALSO_GUARDED: Final = re.compile(r"^first DNS|^first list|^KV (reads|writes), wa
 """The rows without a target that the part with access control has too."""
 ONLY_GUARDED: Final = re.compile(r"^first list, .*, via client")
 """Slow rows, which the other part leaves out."""
-PARTS: Final = {"open": OPEN, "guarded": GUARDED, "grpc": GRPC, "etcd": ETCD, "large": LARGE}
+PARTS: Final = {"open": OPEN, "guarded": GUARDED, "grpc": GRPC, "layouts": LAYOUTS, "etcd": ETCD, "large": LARGE}
 
 
 @dataclass(frozen=True)
@@ -101,8 +103,27 @@ class Run:
     def measure(self, chosen: Sequence[Program], folder: Path) -> None:
         self.say(f"{self.name}: storing the data")
         with self.attempt("cluster setup"), ExitStack() as stack:
-            measure = {LARGE: self._measure_large, GRPC: self._measure_grpc, ETCD: self._measure_etcd}.get(self.name, self._measure_fleets)
-            measure(chosen, folder, stack)
+            special = {LARGE: self._measure_large, GRPC: self._measure_grpc, ETCD: self._measure_etcd, LAYOUTS: self._measure_layouts}
+            special.get(self.name, self._measure_fleets)(chosen, folder, stack)
+
+    def _measure_layouts(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
+        """``-only`` selects layouts. A trial run without installation compares this version with itself."""
+        ours, consul = chosen
+        release = Program("release", ours.command if self.options.editable else [str(install_release(folder))], ours.hosts - 10)
+        rounds, idle_s = (1, 1.0) if self.options.tiny else (layouts.ROUNDS, layouts.IDLE_S)
+        for number, layout in enumerate(filter(partial(re.search, self.options.only), COMMANDS)):
+            with self.attempt(layout), ExitStack() as running, ThreadPoolExecutor() as pool:
+                starts = [
+                    running_node(each, layout, folder / f"{each.name}{number}", self.options.network) for each in (ours, release, consul)
+                ]
+                nodes = list(pool.map(running.enter_context, starts))
+                rows = _run(layouts.at_rest, layout, nodes, idle_s)
+                for node in nodes:
+                    _run(layouts.fill, node)
+                for case in layouts.CASES:
+                    rows += _run(layouts.compare, layout, case, nodes, rounds)
+                for row in rows:
+                    self.keep(row)
 
     def _measure_large(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
         large = Large(chosen, folder, self.options.network, self.options.scale, stack)
@@ -242,17 +263,26 @@ async def _for_each(step: Callable[[fleet.Side], Coroutine[Any, Any, None]], sid
     await asyncio.gather(*map(step, sides))
 
 
-def install(folder: Path) -> Path:
+def install(folder: Path, source: Path = ROOT) -> Path:
     """Installs the wheel with its requirements and their bytecode, for this Python, and returns the command.
 
     An editable install starts more slowly: it searches three folders for each module, and runs the ``.pth`` files of the tools.
     """
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
     pip = [sys.executable, "-m", "pip", "--python", str(folder / "bin/python")]
-    done = subprocess.run([*pip, "install", "--quiet", "--compile", str(ROOT)], capture_output=True, text=True, check=False)
+    done = subprocess.run([*pip, "install", "--quiet", "--compile", str(source)], capture_output=True, text=True, check=False)
     if done.returncode:
         raise SystemExit(f"{done.stderr}pip could not install rostra. It needs a package index, and must have version 22.3 or later.")
     return folder / "bin/rostra"
+
+
+def install_release(folder: Path) -> Path:
+    """Installs the last release from the Git history, and returns its command."""
+    source = folder / "source"
+    source.mkdir(parents=True)
+    archive = subprocess.run(["git", "-C", ROOT, "archive", RELEASE_COMMIT], stdout=subprocess.PIPE, check=True).stdout
+    subprocess.run(["tar", "-x", "-C", source], input=archive, check=True)
+    return install(folder / "environment", source)
 
 
 def write(report: pages.Report, folder: Path) -> None:
@@ -285,7 +315,7 @@ def parse(words: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("-publish", action="store_true", help=f"write README.md and {pages.FOLDER}, not copies of them in -out")
     parser.add_argument("-out", type=Path, default=ROOT / "benchmarks/results", metavar="DIRECTORY")
-    parser.add_argument("-only", default="", metavar="PATTERN", help="run only the rows, or steps of the large part, that match")
+    parser.add_argument("-only", default="", metavar="PATTERN", help="run only the rows, layouts, or steps of the large part, that match")
     parser.add_argument("-parts", nargs="+", choices=PARTS, default=list(PARTS), help="run only these parts; -publish keeps the others")
     parser.add_argument("-more", action="store_true", help="add more request types, and run all HTTP and DNS rows with ACLs too")
     parser.add_argument("-seconds", type=float, default=0.15, help="duration of samples that have no fixed request count")

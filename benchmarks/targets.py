@@ -10,7 +10,25 @@ GUARDED: Final = "HTTP and DNS with ACLs"
 GRPC: Final = "gRPC and node lookups"
 ETCD: Final = "KV store compared with etcd"
 LARGE: Final = "large data set"
+LAYOUTS: Final = "process layouts"
 LONGEST_TURN: Final = "longest event loop stall"
+
+ONE_PROCESS: Final = "one process"
+PAIRED: Final = "consensus and catalog together"
+SEPARATE: Final = "separate processes"
+REPLICA: Final = "replica"
+RATE: Final = "throughput"
+CPU_TIME: Final = "CPU time per request"
+LATENCY: Final = "p99 latency"
+FOOTPRINT: Final = "idle"
+RELEASE: Final = "rostra 0.7.0"
+RELEASE_COMMIT: Final = "1485177f"
+
+
+def layout_row(layout: str, name: str, measure: str = RATE, peer: str = "Consul") -> str:
+    """Returns the name of a row in the part ``LAYOUTS``."""
+    return f"{layout}: {name}: {measure} vs. {peer}"
+
 
 _ALWAYS: Final = {
     "first list, nodes, server": 1.0,
@@ -47,6 +65,7 @@ TARGETS: Final[Mapping[str, Mapping[str, float]]] = {
     GRPC: {
         "400 gRPC watchers: CPU time": 0.3,
         "400 gRPC watchers, replica: server CPU time": 3.0,
+        "400 gRPC key watchers, replica: server CPU time": 3.0,
         "repeated `ListNodes` with changes": 1.0,
         "repeated `ListServiceInstances` with changes": 1.0,
         "repeated `ListChecks` with changes": 1.2,
@@ -58,6 +77,16 @@ TARGETS: Final[Mapping[str, Mapping[str, float]]] = {
         "`UpdateTtl`, same status, via client": 1.5,
         "`UpdateTtl`, new status, via client": 1.5,
         "`RegisterService`, via client": 1.3,
+    },
+    LAYOUTS: {
+        layout_row(SEPARATE, "`/v1/catalog/nodes`", CPU_TIME, RELEASE): 0.75,
+        layout_row(SEPARATE, "health", CPU_TIME, RELEASE): 0.8,
+        layout_row(SEPARATE, "KV write", CPU_TIME, RELEASE): 0.55,
+        layout_row(SEPARATE, "CPU time", FOOTPRINT, RELEASE): 0.5,
+        layout_row(SEPARATE, "`/v1/catalog/nodes`"): 0.75,
+        layout_row(PAIRED, "`/v1/catalog/nodes`"): 1.0,
+        layout_row(ONE_PROCESS, "DNS, new service names"): 1.0,
+        layout_row(ONE_PROCESS, "leader status"): 0.8,
     },
     ETCD: {},
     LARGE: {
@@ -72,7 +101,8 @@ TARGETS: Final[Mapping[str, Mapping[str, float]]] = {
 LIMITS: Final[Mapping[str, Mapping[str, float]]] = {
     OPEN: {},
     GUARDED: {},
-    GRPC: {"5,000 gRPC watchers, replica: memory per watcher": 100.0},
+    GRPC: {"5,000 gRPC watchers, replica: memory per watcher": 100.0, "5,000 gRPC key watchers, replica: memory per watcher": 100.0},
+    LAYOUTS: {},
     ETCD: {},
     LARGE: {
         "during a backup: health read slowdown": 2.0,

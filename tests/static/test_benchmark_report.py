@@ -85,7 +85,7 @@ def test_the_readme_counts_the_rows_that_are_won_and_marks_those_that_are_lost(b
     part = found[benchmarks.targets.OPEN]
     part.add(msgspec.structs.replace(part.find("KV reads, warm"), ours=[1000.0, 3000.0, 2000.0], peers=[4000.0] * 3))
     part.add(benchmarks.rows.cost_row("not compared", "s", [1.0]))
-    compared = sum(len(part.rows) for part in found.values()) - 1
+    compared = sum(len(part.rows) for name, part in found.items() if name != benchmarks.targets.LAYOUTS) - 1
     assert f"wins {compared - 1} of {compared} comparisons with Consul" in benchmarks.pages.headlines(found)
     lines = table(benchmarks, found)
     assert [line for line in lines if "slower" in line[3]] == [
@@ -130,7 +130,7 @@ def test_a_row_that_fails_is_named_and_the_others_are_saved(benchmarks: Any, fou
     assert run.failures() == [name]
     assert benchmarks.pages.read(tmp_path) == found
     page = (tmp_path / "docs/benchmarks/README.md").read_text()
-    assert "57 of 71 targets are met, and 9 were not measured." in page
+    assert "66 of 81 targets are met, and 10 were not measured." in page
     assert f"**Failed: {name}** (TimeoutError)." in page
     assert f"| {name} | not measured |" in page
     assert "| DNS, 3,000 services, cold | 8,000 requests/s | 4,000 requests/s | 2 | 1 | ≥ 1 | yes |" in page
@@ -386,3 +386,10 @@ def test_leftover_work_is_not_mistaken_for_idle_usage(benchmarks, monkeypatch):
 
     monkeypatch.setattr(load.Meter, "measure", measure)
     assert asyncio.run(load.Meter.calibrate(None)).idle_share == 0.02
+
+
+def test_a_layout_shows_its_ratios_to_consul_and_to_the_last_release(benchmarks, found):
+    targets, layouts = benchmarks.targets, benchmarks.report.layouts
+    for row in layouts._rows(targets.SEPARATE, "health", targets.LATENCY, "ms", [[2], [4], [1]]):
+        found[targets.LAYOUTS].add(row)
+    assert "| health | not measured | not measured | 2 ms (**2**; 0.5) | not measured |" in benchmarks.pages.results(found)

@@ -1,0 +1,66 @@
+"""One durable server in each layout of rostra's processes, and its counterpart in Consul."""
+
+from __future__ import annotations
+
+import ssl
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from fleet_cluster import PORTS, START_S, memory_mb, processor_s
+from fleet_load import Door
+from http_agents import Program
+from targets import ONE_PROCESS, PAIRED, REPLICA, SEPARATE
+
+from tests.support.consul import Agent, is_registered
+from tests.support.waiting import eventually
+
+COMMANDS: Final = {
+    ONE_PROCESS: ["agent"],
+    PAIRED: ["gossip", "agent -roles=consensus,catalog", "local", "dns", "gateway"],
+    SEPARATE: ["gossip", "consensus", "catalog", "local", "dns", "gateway"],
+    REPLICA: ["agent"],
+}
+"""The processes of the server."""
+
+
+@dataclass(frozen=True)
+class Node:
+    """All processes of a layout. The last one serves HTTP."""
+
+    processes: list[Agent]
+    door: Door
+
+    def cpu_s(self) -> float:
+        return sum(map(processor_s, self.processes))
+
+    def memory_mb(self) -> float:
+        return sum(map(memory_mb, self.processes))
+
+
+@contextmanager
+def running_node(program: Program, layout: str, directory: Path, network: str) -> Iterator[Node]:
+    """Consul has one process in each layout, and a client agent in place of the replica."""
+    server, edge = (f"{network}.{program.hosts + number}" for number in range(2))
+    is_consul = program.name == "consul"
+    with ExitStack() as stack:
+
+        def start(name: str, host: str, *words: str) -> Agent:
+            flags = [f"-node={name}", f"-bind={host}", f"-client={host}", f"-data-dir={directory / name}", "-log-level=warn"]
+            command = [*program.command, *words, *flags, "-hcl=disable_update_check = true"]
+            process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+            stack.callback(process.kill)
+            return Agent(name, host, PORTS, process)
+
+        processes = [
+            start("server", server, *each.split(), "-server", "-bootstrap") for each in COMMANDS[ONE_PROCESS if is_consul else layout]
+        ]
+        eventually(lambda: is_registered(processes[-1]), START_S, f"{program.name} serves")
+        if layout == REPLICA:
+            words = [f"-retry-join={server}"] if is_consul else ["-roles=dns,gateway", f"-servers={server}"]
+            processes.append(start("edge", edge, "agent", *words))
+            eventually(lambda: processes[-1].get("/v1/catalog/nodes"), START_S, f"the second process of {program.name} serves")
+        yield Node(processes, Door(processes[-1].host, PORTS.http, 0, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)))
