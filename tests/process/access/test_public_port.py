@@ -263,9 +263,11 @@ def test_a_client_agent_moves_to_another_server(cluster: Fleet, fault: str) -> N
 
     with grpc.insecure_channel(client.grpc_address) as channel:
         keys = KeyValueServiceStub(channel)
+        cached = keys.WatchKeys(keys_pb2.WatchKeysRequest(key=b"a"), timeout=4 * LIMIT_S, metadata=root)
+        next(cached)
         while True:  # the client can move to its preferred server while the watch opens
             address = upstream()
-            call = keys.WatchKeys(keys_pb2.WatchKeysRequest(key=b"a"), timeout=LIMIT_S, metadata=root)
+            call = keys.WatchKeys(keys_pb2.WatchKeysRequest(), timeout=LIMIT_S, metadata=root)  # the empty key has no view
             next(call)
             if upstream() == address:
                 break
@@ -276,7 +278,13 @@ def test_a_client_agent_moves_to_another_server(cluster: Fleet, fault: str) -> N
             stale = catalog_pb2.ListNodesRequest(options={"consistency": "CONSISTENCY_STALE"})
             assert CatalogServiceStub(channel).ListNodes(stale, timeout=LIMIT_S, metadata=root).nodes
             assert error_of(lambda: list(call))[0] is UNAVAILABLE
-            eventually(lambda: keys.PutKey(keys_pb2.PutKeyRequest(key=b"a"), timeout=LIMIT_S, metadata=root).applied, LIMIT_S)
+            put = keys_pb2.PutKeyRequest(key=b"a", value=fault.encode())
+            eventually(lambda: keys.PutKey(put, timeout=LIMIT_S, metadata=root).applied, LIMIT_S)
+            try:
+                change = next(cached)
+                assert (change.present, change.changed[0].value) == (False, put.value)
+            except grpc.RpcError:  # an election can outlast the hold time
+                assert (cached.code(), "leader" in cached.details()) == (UNAVAILABLE, True)
         finally:
             server.kill()
             cluster.start()
