@@ -13,6 +13,7 @@ from tests.support.work import counted_lines
 VIRTUAL = re.compile(r"virtual_time import .*\b(run|in_virtual_time)\b|import virtual_time|virtual_agent import")
 """A file with such an import runs on a virtual clock. There, a sleep takes no time, and each duration is exact."""
 MAY_SLEEP = {
+    "unit/agent/paths/port.py",  # only used in virtual time
     "unit/consensus/etcd/link.py",  # only used in virtual time
     "unit/consensus/etcd/servers.py",  # likewise
     "unit/catalog/streams/dns_client.py",  # likewise

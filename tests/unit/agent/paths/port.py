@@ -13,6 +13,7 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInstancesRequest
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+from tests.support.virtual_time import VirtualLoop
 
 from . import readers
 from .expectations import SMALL, at_follower
@@ -66,6 +67,7 @@ async def status(call):
 
 
 async def pending(call, seconds=2):
+    assert isinstance(asyncio.get_running_loop(), VirtualLoop), "the test needs @in_virtual_time"
     task = asyncio.ensure_future(call)
     await asyncio.sleep(seconds)
     assert not task.done(), task.result()
