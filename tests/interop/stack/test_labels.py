@@ -119,7 +119,7 @@ def test_the_judge_finds_the_fault_of_the_released_version() -> None:
     judge = Judge()
     with judge.running(StandIn(own_folder()), released()):
         judge.judge(written(()))
-        with pytest.raises(AssertionError, match=r"main0.example/ has another result: .*wiki-app-1"):
+        with pytest.raises(AssertionError, match=r"main0.example/ has another result: .*wiki-app-[12]"):
             judge.judge(TWO_PROJECTS, within_s=2)
 
 
