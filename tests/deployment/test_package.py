@@ -90,6 +90,13 @@ def assert_upgrade_restarts_nothing(machine: Machine, reason: str, *units: str) 
     assert machine.run(f"head -1 {re.findall('file://(.+)', said)[0]}") == "# Upgrades"
 
 
+def assert_reloads(machine: Machine, unit: str) -> None:
+    process = machine.show("MainPID", unit)
+    machine.run(f"test ! -e /bin/kill; systemctl reload {unit}")
+    eventually(lambda: "configuration reloaded" in machine.run(f"journalctl -u {unit}"), 30)
+    assert machine.show("MainPID", unit) == process
+
+
 @partial(in_namespaces, prepare=debian)
 def test_the_package_from_installation_to_purge(release: Path) -> None:
     folder = own_folder()
@@ -174,6 +181,7 @@ def a_new_cluster_gives_the_answers_of_the_tutorial(cluster: Cluster) -> None:
     definition = re.findall(r"(?s)file: web.hcl -->\n```hcl\n(.+?)```", (ROOT / "docs/tutorial.md").read_text())[0]
     assert client.run(f"{ADMIN}echo '{definition}' > web.hcl; rostra services register web.hcl") == "Registered service: web"
     eventually(lambda: client.run(DIG + "web.service.consul SRV") == "1 1 8080 client.node.dc1.consul.", 30)
+    assert_reloads(client, "rostra")
     cluster.take_lock()
 
 
@@ -215,6 +223,7 @@ def the_same_holds_with_a_process_for_each_role(cluster: Cluster) -> None:
     for machine, units in ((cluster.server, SERVER_ROLES), (cluster.client, CLIENT_ROLES)):
         machine.run(f"systemctl disable --now rostra; systemctl enable --now rostra-roles.target {' '.join(units)}")
         wait_until_serving(machine, *units)
+    assert_reloads(cluster.client, "rostra@local")
     cluster.take_lock()
     assert_upgrade_restarts_nothing(cluster.server, "this node is a server", *SERVER_ROLES)
     cluster.assert_restart_keeps_lock(UPGRADE, *CLIENT_ROLES)

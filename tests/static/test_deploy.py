@@ -285,10 +285,5 @@ def test_the_files_that_the_instructions_name_are_there() -> None:
     assert [name for name in named if not (DEPLOY.parent / name).exists()] == []
 
 
-def test_the_package_depends_on_the_program_that_reloads_the_units() -> None:
-    assert "ExecReload=/bin/kill" in (DEPLOY / "systemd" / "rostra.service").read_text()
-    assert re.search(r"^Depends: .*\bprocps\b", (DEPLOY / "debian" / "build").read_text(), re.MULTILINE)
-
-
 def test_the_quick_start_prefers_wheels_which_intel_macs_have_only_for_older_versions() -> None:
     assert "--prefer-binary" in re.search(r"pip install .*", (DEPLOY.parent / "README.md").read_text())[0]
