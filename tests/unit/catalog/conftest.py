@@ -108,8 +108,10 @@ class World:
 
     @contextlib.contextmanager
     def short_hold(self, hold_s=0.05):
-        """Shortens the hold time of reads and writes, for calls that must expire."""
-        with patch.object(self.role.reads, "_hold_s", hold_s), patch.object(self.role.writes, "_hold_s", hold_s):
+        """Shortens the hold time of reads, writes and calls to the leader, for calls that must expire."""
+        with contextlib.ExitStack() as stack:
+            for part in (self.role.reads, self.role.writes, self.role.session_renewals._leader):
+                stack.enter_context(patch.object(part, "_hold_s", hold_s))
             yield
 
     async def show_issuer(self) -> None:

@@ -210,9 +210,12 @@ async def test_it_needs_the_rights_of_a_registration(tmp_path: Path) -> None:
 
 
 @pytest.mark.ci
-async def test_without_a_leader_the_program_hears_it(ready: World) -> None:
+@pytest.mark.parametrize("has_noticed", [False, True])
+async def test_without_a_leader_the_program_hears_it(ready: World, has_noticed: bool) -> None:
     one = Program(ready)
     await one.say(program(), grace_ms=3000)
     ready.consensus.lead(0)
+    if has_noticed:
+        await ready.until(lambda: not ready.role.leadership.current.is_leader)
     with ready.short_hold(), pytest.raises(RostraError, match="No cluster leader"):
         await one.say()
