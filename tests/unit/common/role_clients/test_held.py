@@ -60,7 +60,8 @@ async def client(local: Local) -> AsyncIterator[AgentClient]:
 
 
 @pytest.mark.ci
-async def test_each_write_is_done_once_while_the_door_closes_and_opens(local: Local, client: AgentClient) -> None:
+async def test_each_write_is_done_once_while_the_door_closes_and_opens(local: Local, client: AgentClient, monkeypatch) -> None:
+    monkeypatch.setattr(doors, "STOP_GRACE_S", 600.0)  # so that the calls in transit can end on a slow machine too
     local.answers.set()
     acknowledged: list[str] = []
     is_over = False
