@@ -92,6 +92,8 @@ class FakeConsensus(Partial):
 
     def lead(self, term: int, *, here: bool = False) -> None:
         self.term, self.is_leader = term, here and term > 0
+        if term and not self.deaf:
+            self.answer_rounds()
         self.tell()
 
     def tell(self) -> None:
@@ -105,7 +107,7 @@ class FakeConsensus(Partial):
         self.tell()
 
     def answer_rounds(self) -> None:
-        """Answers the rounds that were taken while it was deaf."""
+        """Answers the rounds that were taken while it was deaf or had no leader."""
         answers, self._round_answers = self._round_answers, []
         for answer in answers:
             answer()

@@ -101,7 +101,6 @@ class Server(World):
         self.runs.set()
         self.consensus.deaf = False
         self.consensus.lead(self.consensus.term + 1, here=True)
-        self.consensus.answer_rounds()
 
     def knows(self, token) -> bool:
         return self.role.access.caller_now(token.secret_id) is not None

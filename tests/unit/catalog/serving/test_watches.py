@@ -94,8 +94,9 @@ async def test_watches_outlast_an_election_and_end_without_a_leader(world: World
         service, stale = watch(world), watch(world, options={"consistency": "CONSISTENCY_STALE"})
         for call in (keys, service, stale):
             await call.read()
+    rounds = len(world.consensus.rounds)
     world.consensus.lead(0)
-    await world.until(lambda: not world.role.leadership.current.leader)
+    await world.until(lambda: not world.role.leadership.current.leader and len(world.consensus.rounds) > rounds)
     world.consensus.lead(2)
     await offer(world, "n2")
     assert await nodes(service) == await nodes(stale) == ["n1", "n2"]

@@ -302,7 +302,6 @@ async def test_who_cannot_renew_stops_leading_before_its_session_ends(ready: Wor
     await skip(30)
     assert (await one.until(lambda answer: not answer.leads)).lock_index == 0
     ready.consensus.lead(2, here=True)
-    ready.consensus.answer_rounds()  # a renewal may have asked in the moment when the leader was lost
     await one.until(lambda answer: answer.leads)
     one.call.cancel()
 
