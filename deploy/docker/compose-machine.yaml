@@ -4,7 +4,7 @@ name: rostra-machine
 
 services:
   agent:
-    image: rostra:0.8.0
+    image: rostra:0.9.0
     pull_policy: never
     build:
       context: ../..
