@@ -9,6 +9,7 @@ from typing import Any, Protocol
 from rostra.common.access.levels import Level, Resource
 from rostra.common.agent_api.guard import OPEN, Guard
 from rostra.common.model.identity import Identity
+from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.time_slices import take_turn
 from rostra.common.telemetry.logs import LEVELS
 from rostra.errors import BadRequest, PermissionDenied
@@ -97,7 +98,7 @@ class ControlServicer:
         return agent_pb2.AgentServiceLeaveResponse()
 
     async def ForceLeave(self, request: agent_pb2.AgentServiceForceLeaveRequest, context: Any) -> agent_pb2.AgentServiceForceLeaveResponse:
-        (await self._guard()).require(Resource.OPERATOR, Level.WRITE)
+        (await self._guard(Level.WRITE)).require(Resource.OPERATOR, Level.WRITE)
         await self._agent.force_leave(request.name, prune=request.prune, wan=request.wan)
         return agent_pb2.AgentServiceForceLeaveResponse()
 
@@ -124,10 +125,14 @@ class ControlServicer:
                 for line in lines:
                     yield line
 
-    async def _guard(self) -> Guard:
+    async def _guard(self, level: Level = Level.READ) -> Guard:
         """What the present request may do. Raises ``PermissionDenied`` if its token is unknown."""
-        return OPEN if self._callers is None else Guard(await present_caller(self._callers))
+        if self._callers is None:
+            return OPEN
+        if level is Level.WRITE:  # the catalog cannot refuse the change later: anti-entropy may send it with another token
+            await self._callers.refresh(TOKEN.get())
+        return Guard(await present_caller(self._callers))
 
     async def _require_agent(self, level: Level) -> None:
         """Raises ``PermissionDenied`` if the present request may not read or change the agent itself."""
-        (await self._guard()).require(Resource.AGENT, level, self._node)
+        (await self._guard(level)).require(Resource.AGENT, level, self._node)

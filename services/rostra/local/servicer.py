@@ -46,7 +46,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
     async def RegisterService(self, request: agent_pb2.RegisterServiceRequest, context: Any) -> agent_pb2.RegisterServiceResponse:
         service = service_from_proto(request.service)
         checks, token = name_checks(service, [self._check(each) for each in request.checks]), self._token(request.token)
-        guard = await self._guard()
+        guard = await self._guard(Level.WRITE)
 
         def register(state: LocalState, now: float) -> None:
             guard.register_service(state, service, checks)
@@ -57,7 +57,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         return agent_pb2.RegisterServiceResponse(service_id=service.id, check_ids=[check.check_id for check in checks])
 
     async def DeregisterService(self, request: agent_pb2.DeregisterServiceRequest, context: Any) -> agent_pb2.DeregisterServiceResponse:
-        guard = await self._guard()
+        guard = await self._guard(Level.WRITE)
         gone = [check.check_id for check in self._driver.state.checks().values() if check.service_id == request.service_id]
 
         def deregister(state: LocalState, now: float) -> None:
@@ -87,7 +87,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         return messages.read_service(self._driver.state, guard, service_id)
 
     async def RegisterCheck(self, request: agent_pb2.RegisterCheckRequest, context: Any) -> agent_pb2.RegisterCheckResponse:
-        check, token, guard = self._check(request.check), self._token(request.token), await self._guard()
+        check, token, guard = self._check(request.check), self._token(request.token), await self._guard(Level.WRITE)
 
         def register(state: LocalState, now: float) -> None:
             guard.register_check(state, check)
@@ -98,7 +98,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         return agent_pb2.RegisterCheckResponse(check_id=check.check_id or check.name)
 
     async def DeregisterCheck(self, request: agent_pb2.DeregisterCheckRequest, context: Any) -> agent_pb2.DeregisterCheckResponse:
-        guard = await self._guard()
+        guard = await self._guard(Level.WRITE)
 
         def deregister(state: LocalState, now: float) -> None:
             guard.use_check(state, request.check_id, Level.WRITE)
@@ -129,12 +129,15 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
 
     async def UpdateTtl(self, request: agent_pb2.UpdateTtlRequest, context: Any) -> agent_pb2.UpdateTtlResponse:
         status = messages.requested_status(request)
-        (await self._guard()).use_check(self._driver.state, request.check_id, Level.WRITE)
+        check = self._driver.state.check(request.check_id)
+        # A heartbeat that keeps the status must not wait for a server, or an election could let the TTL expire.
+        guard = await self._guard(Level.WRITE if check is not None and check.status is not status else Level.READ)
+        guard.use_check(self._driver.state, request.check_id, Level.WRITE)
         ttl_s = await self._driver.update_ttl(request.check_id, status, request.output)
         return agent_pb2.UpdateTtlResponse(ttl_ms=round(ttl_s * 1000))
 
     async def SetMaintenance(self, request: agent_pb2.SetMaintenanceRequest, context: Any) -> agent_pb2.SetMaintenanceResponse:
-        service_id, token, guard = request.service_id, self._token(""), await self._guard()
+        service_id, token, guard = request.service_id, self._token(""), await self._guard(Level.WRITE)
 
         def maintain(state: LocalState, now: float) -> None:
             if service_id:

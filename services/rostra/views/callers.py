@@ -240,6 +240,19 @@ class Callers:
         """The rights of a token. Raises ``PermissionDenied`` if it is unknown or has expired, and ``Unavailable`` if no server tells."""
         return self.rights_now(secret) or await (self._recovery_rights if secret in self._recovery else self._catalog_rights)(secret)
 
+    async def refresh(self, secret: str) -> None:
+        """Waits until the cached rights of a token reflect every acknowledged revocation. Call it before a change that only this process
+        authorizes. Without a confirmation, the policy ``DENY`` raises ``TokenUnchecked``, and the others return after ``ASK_S``."""
+        is_strict = self._down_policy is DownPolicy.DENY
+        if not self.is_on or secret in self._recovery or not (is_strict or self._tokens.upstream):
+            return
+        await self.rights(secret)
+        try:
+            await self._tokens.look_up(secret, is_fresh=True, patience_s=ASK_S, holds=is_strict)
+        except (Unavailable, Timeout):
+            if is_strict:
+                raise TokenUnchecked from None
+
     async def _recovery_rights(self, secret: str) -> Rights:
         """Asks the catalog, which may know the secret too. After a question without an answer, requests do not wait for the next one until
         this process has a server, and ``ASK_S`` has passed."""

@@ -284,6 +284,13 @@ def tokens_end_at_their_date(history: History) -> list[str]:
     return problems
 
 
+def revoked_tokens_write_nothing(history: History) -> list[str]:
+    """No write is applied that was sent after the revocation of its token was acknowledged."""
+    revoked = {call.subject: call for call in history.of(Kind.REVOCATION)}
+    applied = (call for call in history.of(Kind.ATTEMPT) if call.value)
+    return [f"{call} after {revoked[call.subject]}" for call in applied if call.began_s >= revoked[call.subject].ended_s]
+
+
 def _may_have_ended(history: History, clocks: Sequence[Fault], term: Term, call: Call) -> bool:
     is_undone = any(each.copied_s - WAKE_LIMIT_S < term.began_s < each.put_back_s < call.ended_s for each in history.rollbacks)
     return is_undone or any(fault.began_s <= call.ended_s and term.began_s <= fault.mended_s for fault in clocks)

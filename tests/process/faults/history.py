@@ -26,6 +26,8 @@ class Kind(enum.Enum):
     DELAY = "from the end of a session until another one has its lock"
     RENEWAL = "renewal of a session"
     USE = "use of a token"
+    REVOCATION = "a token loses its permissions"
+    ATTEMPT = "write with such a token"
     INTRUSION = "difference while an intruder runs"
     LEADER = "who leads"
     STATUS = "status"

@@ -26,6 +26,7 @@ from .history import History, Kind, Rollback
 from .jump import JUMPED, long_backup
 from .load import REGISTERS, Load
 from .machine import Machine, all_of, hosts_of
+from .revocation import Revocations
 from .services import FIRST_PORT
 from .strike import Strike
 
@@ -69,6 +70,7 @@ class Scenes:
             schedule.TOKEN_SOURCE: lambda it: self._cut_off_source(it, self._copy_a_policy),
             schedule.VIEW_SOURCE: lambda it: self._cut_off_source(it, self._read_a_key),
             schedule.REPLICATION_TOKEN: self._delete_replication_token,
+            schedule.REVOCATION: Revocations(self._fleet, self._history, self._calls, self._comparison).play,
             schedule.JUMP: self._kill_during_jump,
             schedule.LOST_HOST: self._lose_host,
             schedule.LONE_REPLICAS: self._cut_off_replicas,

@@ -73,8 +73,9 @@ VIEW_SOURCE: Final = "the source of a view is cut off"
 REPLICATION_TOKEN: Final = "replication loses its token"
 LOST_HOST: Final = "a host of the leader stays away"
 LONE_REPLICAS: Final = "replicas miss changes"
+REVOCATION: Final = "tokens are revoked while a follower lags"
 JUMP: Final = "the leader dies during the jump of a restore"
-"""These fourteen are scenes: faults with several steps, which last until the agents have shown what they make of them. Each is a round."""
+"""These fifteen are scenes: faults with several steps, which last until the agents have shown what they make of them. Each is a round."""
 UNREAD_LOGS: Final = "nobody reads the logs"
 FROZEN_DISKS: Final = "disks are frozen"
 FIREWALL: Final = "a firewall forgets idle connections"
@@ -91,6 +92,7 @@ BESIDE_INTRUDERS: Final = (
 IN_BRIEF: Final[Mapping[Mode, Sequence[Round]]] = {
     Mode("etcd", "open", 2, 6): (
         (JUMP,),
+        (REVOCATION,),
         (PASSWORD,),
         ("cut off etcd's leader", "large values, one misses"),
         (FOLLOWER_LOSES_AGENTS,),
@@ -105,6 +107,7 @@ IN_BRIEF: Final[Mapping[Mode, Sequence[Round]]] = {
     ),
     Mode("raft", "secure", 1, 6): (
         (SERVICE_TOKEN,),
+        (REVOCATION,),
         ("the leader's catalog stops", "a clock is wrong"),
         (STARTS_ALONE,),
     ),
@@ -125,6 +128,7 @@ IN_BRIEF: Final[Mapping[Mode, Sequence[Round]]] = {
         (SOME_STAY_OFF, "all swap addresses"),
     ),
     INDEPENDENT: (
+        (REVOCATION,),
         (LOST_HOST,),
         ("kill the host of consensus", "replace a replica"),
         ("freeze the host of catalog", "cut off a replica"),
@@ -154,7 +158,7 @@ def scenes_of(mode: Mode) -> list[str]:
     scenes += [LONE_REPLICAS] if mode.has_replicas else []
     scenes += [TOKEN_SOURCE, VIEW_SOURCE, REPLICATION_TOKEN] if mode.datacenters == 2 else []
     scenes += [RESTORE_ETCD, FULL_ETCD, PASSWORD] if mode.engine == "etcd" else []
-    return [*scenes, LEADER_LOSES_AGENTS, SERVICE_TOKEN, STARTS_ALONE, FOLLOWER_LOSES_AGENTS, RUNNERS, *SURROUNDINGS, JUMP]
+    return [*scenes, LEADER_LOSES_AGENTS, SERVICE_TOKEN, STARTS_ALONE, FOLLOWER_LOSES_AGENTS, RUNNERS, *SURROUNDINGS, JUMP, REVOCATION]
 
 
 def rounds_of(mode: Mode, seed: int, seconds: float) -> list[Round]:

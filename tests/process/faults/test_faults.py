@@ -89,6 +89,7 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, mode: Mode, seed
         "lock delays last": checks.lock_delays_last(history),
         "renewed sessions live": checks.renewed_sessions_live(history),
         "tokens end at their date": checks.tokens_end_at_their_date(history),
+        "revoked tokens write nothing": checks.revoked_tokens_write_nothing(history),
         "stuck leaders are replaced": checks.stuck_leaders_are_replaced(history),
         "the status admits wrong answers": checks.status_admits_wrong_answers(history),
         "the log leaves room": checks.the_log_leaves_room(history),

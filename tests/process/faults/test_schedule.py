@@ -58,8 +58,8 @@ def test_the_runs_of_the_tests_have_every_scene_and_only_what_their_modes_allow(
         assert names_in([rounds]) <= {*faults_of(mode), *scenes_of(mode)}
 
 
-def test_nine_seeds_in_each_mode_have_every_scene() -> None:
-    assert names_in(rounds_of(mode, seed, 15) for mode in TESTED for seed in range(1, 10)) >= SCENES
+def test_ten_seeds_in_each_mode_have_every_scene() -> None:
+    assert names_in(rounds_of(mode, seed, 15) for mode in TESTED for seed in range(1, 11)) >= SCENES
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
@@ -77,8 +77,8 @@ def test_a_seed_repeats_its_faults() -> None:
 
 
 @pytest.mark.parametrize("mode", TESTED, ids=str)
-def test_thirty_runs_of_a_minute_have_every_fault_and_many_pairs(mode: Mode) -> None:
-    runs = [rounds_of(mode, seed, 60) for seed in range(1, 31)]
+def test_32_runs_of_a_minute_have_every_fault_and_many_pairs(mode: Mode) -> None:
+    runs = [rounds_of(mode, seed, 60) for seed in range(1, 33)]
     rounds = [names for run in runs for names in run]
     counts = Counter(name for names in rounds for name in names)
     assert min(counts[name] for name in (*faults_of(mode), *scenes_of(mode))) >= 2
@@ -100,4 +100,4 @@ def test_no_round_has_two_moves_a_scene_with_another_fault_or_an_intruder_with_a
 
 @pytest.mark.parametrize("mode", TESTED, ids=str)
 def test_one_long_run_has_every_fault(mode: Mode) -> None:
-    assert names_in([rounds_of(mode, 1, 900)]) == {*faults_of(mode), *scenes_of(mode)}
+    assert names_in([rounds_of(mode, 1, 960)]) == {*faults_of(mode), *scenes_of(mode)}

@@ -331,7 +331,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     async def ExplainAcl(self, request: acl_pb2.ExplainAclRequest, context: Any) -> acl_pb2.ExplainAclResponse:
         check_number(len(request.questions))
         questions = [question_from_proto(question) for question in request.questions]
-        caller = await self._access.caller()
+        is_for_write = any(question.level is Level.WRITE for question in questions)  # the ports of gossip and consensus rely on this
+        caller = await (self._reads.caller_despite_outage(request.header) if is_for_write else self._access.caller())
         other = self._tables.tokens.get(request.token.lower())
         if other is not None and other.accessor_id != caller.accessor_id:  # a secret needs no right: a call could act for it
             caller.require(Resource.ACL, Level.READ)

@@ -161,16 +161,15 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         operation = _operation(request)
         if self._agreement is not None:  # the state of a catalog that has just started does not show yet whether the cluster has tokens
             await self._agreement.wait_until_asked(min(timeout_s(request.header) or HOLD_S, HOLD_S))
-        consistency = Consistency.DEFAULT if self._leadership.current.leader else Consistency.STALE
         change = Change("force-leave", "member", request.member) if operation is GossipOperation.FORCE_LEAVE else _OF_KEYS.get(operation)
         with Recording() if change is None else self._audit.record(change, request.header.request_id) as recording:
-            (await self._reads.caller(request.header, consistency)).require(*operation.right)
+            (await self._reads.caller_despite_outage(request.header)).require(*operation.right)
             recording.outcome = CommandOutcome(0)
         return catalog_pb2.AuthorizeOperationResponse()
 
     @in_any_datacenter(CatalogServiceStub)
     async def MirrorKeyChange(self, request: catalog_pb2.MirrorKeyChangeRequest, context: Any) -> catalog_pb2.MirrorKeyChangeResponse:
-        (await self._reads.caller(request.header, Consistency.STALE)).require(Resource.KEYRING, Level.WRITE)
+        (await self._reads.caller_despite_outage(request.header)).require(Resource.KEYRING, Level.WRITE)
         if not request.action:
             return catalog_pb2.MirrorKeyChangeResponse(result=gossip_pb2.ChangeKeyResponse(members=len(await self._wan_members())))
         done = await mirror_key_change(self._gossip, _key_action(request.action), request.key_digest, request.relay_factor)
@@ -183,7 +182,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     ) -> catalog_pb2.MirrorWanKeyChangeResponse:
         action = _key_action(request.action)
         with self._audit.record(Change(action.name.lower(), "gossip key"), request.header.request_id) as recording:
-            (await self._reads.caller(request.header, Consistency.STALE)).require(Resource.KEYRING, Level.WRITE)
+            (await self._reads.caller_despite_outage(request.header)).require(Resource.KEYRING, Level.WRITE)
             done = await mirror_wan_key_change(self._gossip, action, request.key_digest, request.relay_factor)
             recording.outcome = CommandOutcome(0)
         result = gossip_pb2.ChangeKeyResponse(members=done.members, responses=done.responses, errors=done.errors)
@@ -207,7 +206,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         event = event_from_proto(request.event)
         check_event(event)
         with self._audit.record(Change("fire", "event", event.name), request.header.request_id) as recording:
-            (await self._reads.caller(request.header, Consistency.STALE)).require(Resource.EVENT, Level.WRITE, event.name)
+            (await self._reads.caller_despite_outage(request.header)).require(Resource.EVENT, Level.WRITE, event.name)
             ltime = await self._gossip.send_user_event(*encode_event(event))
             recording.outcome = CommandOutcome(self._state.applied_index)
         return catalog_pb2.FireEventResponse(ltime=ltime)

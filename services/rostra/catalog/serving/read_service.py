@@ -55,6 +55,10 @@ class FreshReads:
             await self.wait(consistency, timeout_s(header))
         return await self._access.caller()
 
+    async def caller_despite_outage(self, header: common_pb2.RequestHeader) -> Caller:
+        """``caller`` for operations that must work without a leader, such as gossip. The local state decides while none is known."""
+        return await self.caller(header, Consistency.DEFAULT if self._leadership.current.leader else Consistency.STALE)
+
     async def wait_for_change(
         self,
         options: common_pb2.ReadOptions,

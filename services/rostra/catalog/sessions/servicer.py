@@ -25,7 +25,7 @@ from rostra.catalog.store.store import fold
 from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Level, Resource
 from rostra.common.durations import format_go_duration, parse_duration
-from rostra.common.model.authors import client_author
+from rostra.common.model.authors import Author, client_author
 from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
@@ -141,7 +141,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             raise BadRequest("Missing key name", field="key")
         lock = KeyOperation(KeyVerb.LOCK, first.key)
         await self._writes.check(lock, first.header)
-        write = partial(self._commands.write, author=client_author((await self._access.caller()).accessor_id))
+        write = partial(self._write_for_candidate, client_author((await self._access.caller()).accessor_id))
         creation = asyncio.ensure_future(self._create(self._session_for(first), first.header))
         try:
             session, _ = await asyncio.shield(creation)
@@ -165,6 +165,12 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         finally:
             self._end_later(candidate.end())
             self._candidates.discard(candidate)
+
+    async def _write_for_candidate(self, author: Author, command: Command) -> int:
+        """Checks the token again before each lock and new value. A candidate without permission may still withdraw."""
+        if isinstance(command, KeyOperation) and command.verb is KeyVerb.LOCK:
+            await self._writes.check(command, common_pb2.RequestHeader())
+        return await self._commands.write(command, author=author)
 
     def _end_later(self, work: Coroutine[Any, Any, None]) -> None:
         """In a task of its own, because that of the stream may be cancelled."""

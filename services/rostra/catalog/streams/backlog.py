@@ -44,8 +44,15 @@ class Backlog:
 
     def add_task(self, task: asyncio.Task[Any], size: int) -> None:
         """Counts a task with a request of this size, until it ends."""
+        self.add_request(size)
+        task.add_done_callback(lambda _: self.remove_request(size))
+
+    def add_request(self, size: int) -> None:
+        """Counts a waiting request of this size, until ``remove_request`` is called."""
         self.size += TASK_BYTES + size
-        task.add_done_callback(lambda _: self._free(TASK_BYTES + size))
+
+    def remove_request(self, size: int) -> None:
+        self._free(TASK_BYTES + size)
 
     def _free(self, size: int) -> None:
         self.size -= size

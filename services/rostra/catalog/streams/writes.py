@@ -13,6 +13,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.write_service import ClientWrites
 from rostra.catalog.streams.messages import apart, check_datacenter, command_of
 from rostra.catalog.streams.results import StreamResults, StreamWrite
+from rostra.catalog.streams.write_barrier import WriteBarrier
 from rostra.common.access.caller import Caller
 from rostra.common.model.authors import client_author
 from rostra.common.model.catalog import RestorePart
@@ -24,7 +25,7 @@ from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.common.rpc.write_queue import WriteQueue
 from rostra.common.tracing.steps import STEP, begin, kind_of
 from rostra.common.tracing.traces import bounded
-from rostra.errors import BadRequest, Overloaded, RostraError, UnknownToken
+from rostra.errors import BadRequest, Overloaded, RostraError
 from rostra.v1 import catalog_stream_pb2, common_pb2
 
 
@@ -32,6 +33,7 @@ class StreamWrites:
     """Judges each write by its token, and passes it to the log. ``results`` gets the outcomes."""
 
     def __init__(self, parts: CatalogParts) -> None:
+        self._parts = parts
         self._identity = parts.identity
         self._access = parts.access
         self._audit = parts.audit
@@ -40,6 +42,7 @@ class StreamWrites:
 
     async def take(self, requests: Any, results: StreamResults, stream_tasks: StreamTasks) -> None:
         """Starts the writes of one stream, until the stream ends."""
+        barrier = WriteBarrier(self._parts, results.backlog, stream_tasks, partial(self._authorize, stream_tasks))
         try:
             async for request in requests:
                 time_slice = TimeSlice()  # writes may be committed at once
@@ -51,13 +54,13 @@ class StreamWrites:
                         await results.room()
                     pending = results.begin(write.sequence)
                     if queue is None:
-                        self._authorize(write, pending, stream_tasks)
+                        barrier.add(write, pending)
                     elif not results.queued and queue.try_start(size := write.ByteSize()):
                         pending.on_end = partial(queue.finish, size)
-                        self._authorize(write, pending, stream_tasks)
+                        barrier.add(write, pending)
                     else:
                         results.queued += 1
-                        task = stream_tasks.start(self._wait(queue, apart(write), pending, results, stream_tasks), "catalog: queued write")
+                        task = stream_tasks.start(self._wait(queue, apart(write), pending, results, barrier), "catalog: queued write")
                         if is_client_stream():  # an agent's stream is read on, because it also carries health updates
                             pending.waits_in(task, write)
                     if time_slice.is_over():
@@ -66,7 +69,7 @@ class StreamWrites:
             results.no_more()
 
     async def _wait(
-        self, queue: WriteQueue, write: catalog_stream_pb2.Write, pending: StreamWrite, results: StreamResults, stream_tasks: StreamTasks
+        self, queue: WriteQueue, write: catalog_stream_pb2.Write, pending: StreamWrite, results: StreamResults, barrier: WriteBarrier
     ) -> None:
         """Starts a write when the queue allows it. The wait counts toward its timeout."""
         clock = asyncio.get_running_loop().time
@@ -82,17 +85,19 @@ class StreamWrites:
                     if left_ms <= 0:
                         raise Overloaded
                     write.header.timeout_ms = left_ms
-                self._authorize(write, pending, stream_tasks)
+                barrier.add(write, pending)
         except Overloaded as error:
             pending.end(CommandOutcome(0, error))
         finally:
             results.queued -= 1
 
-    def _authorize(self, write: catalog_stream_pb2.Write, pending: StreamWrite, stream_tasks: StreamTasks) -> None:
-        """Starts a write as soon as its token is resolved."""
+    def _authorize(
+        self, stream_tasks: StreamTasks, write: catalog_stream_pb2.Write, pending: StreamWrite, refusal: RostraError | None
+    ) -> None:
+        """Starts a write as soon as its token is resolved, unless the barrier has refused it."""
         caller = self._access.caller_now(write.token or TOKEN.get())
-        if caller is not None:
-            self._start_write(write, pending, stream_tasks, caller)
+        if caller is not None or refusal is not None:
+            self._start_write(write, pending, stream_tasks, caller, refusal)
         else:
             later = self._start_write_later(apart(write), pending, stream_tasks)
             pending.waits_in(stream_tasks.start(later, "catalog: write with an unknown token"), write)
@@ -124,8 +129,9 @@ class StreamWrites:
             command, request_id = command_of(write)
             if self._audit.is_on:
                 tell = StreamRecording(self._audit, command, request_id, caller, write.client, tell)
-            if caller is None:
-                raise refusal or UnknownToken()
+            if refusal is not None:
+                raise refusal.with_traceback(None)  # a whole batch may share the error
+            assert caller is not None
             if isinstance(command, RestorePart):
                 raise BadRequest("a restore needs SnapshotService, which checks it first", field="command.restore")
             timeout_s = header.timeout_ms / 1000 or None

@@ -134,7 +134,7 @@ async def test_each_write_on_a_stream_is_recorded_once(world: World) -> None:
 
 
 async def test_a_write_whose_client_left_is_recorded_as_unknown(world: World) -> None:
-    world.consensus.deaf = True
+    world.consensus.deaf = world.consensus.knows_at_once = True
     async with world.streams.write(1) as stream:
         await stream.send([NumberedWrite(1, prepare_write(SET, b"1" * 16), 1.0, SECRET)])
         await world.until(lambda: len(world.role.writes) == 1)
