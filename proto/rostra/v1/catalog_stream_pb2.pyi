@@ -1262,6 +1262,7 @@ class TopicSnapshot(_message.Message):
     ONCE_FIELD_NUMBER: _builtins.int
     PACKED_INSTANCES_FIELD_NUMBER: _builtins.int
     FRESH_FIELD_NUMBER: _builtins.int
+    STAMP_FIELD_NUMBER: _builtins.int
     subscription: _builtins.int
     """The subscription number from Subscribe."""
     index: _builtins.int
@@ -1286,6 +1287,8 @@ class TopicSnapshot(_message.Message):
     """With `once`: the answer is as fresh as Subscribe.consistency demands, and so are the TokenStates before it. It counts for every read
     that started before the question was sent.
     """
+    stamp: _builtins.int
+    """LogPlace.stamp of the entry at the index; 0: unknown, or with `once`. Since 0.9."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
         """In order of key."""
@@ -1304,10 +1307,11 @@ class TopicSnapshot(_message.Message):
         once: _builtins.bool = ...,
         packed_instances: _builtins.bytes = ...,
         fresh: _builtins.bool = ...,
+        stamp: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "fresh", b"fresh", "hides", b"hides", "index", b"index", "like", b"like", "more", b"more", "once", b"once", "packed_instances", b"packed_instances", "receipt", b"receipt", "subscription", b"subscription", "visible_set", b"visible_set"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "fresh", b"fresh", "hides", b"hides", "index", b"index", "like", b"like", "more", b"more", "once", b"once", "packed_instances", b"packed_instances", "receipt", b"receipt", "stamp", b"stamp", "subscription", b"subscription", "visible_set", b"visible_set"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1325,6 +1329,7 @@ class TopicDelta(_message.Message):
     HIDES_FIELD_NUMBER: _builtins.int
     ALSO_FIELD_NUMBER: _builtins.int
     MERGED_FIELD_NUMBER: _builtins.int
+    STAMP_FIELD_NUMBER: _builtins.int
     subscription: _builtins.int
     """The subscription number from Subscribe."""
     index: _builtins.int
@@ -1333,6 +1338,8 @@ class TopicDelta(_message.Message):
     """Whether the topic now has entries that the token may not see."""
     merged: _builtins.bool
     """Whether it replaces several deltas of a client that was far behind, and omits the values that were overwritten."""
+    stamp: _builtins.int
+    """LogPlace.stamp of the entry at the index; 0: unknown. Since 0.9."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
         """Changed and removed entries."""
@@ -1350,10 +1357,11 @@ class TopicDelta(_message.Message):
         hides: _builtins.bool = ...,
         also: _abc.Iterable[_builtins.int] | None = ...,
         merged: _builtins.bool = ...,
+        stamp: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["also", b"also", "entries", b"entries", "hides", b"hides", "index", b"index", "merged", b"merged", "subscription", b"subscription"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["also", b"also", "entries", b"entries", "hides", b"hides", "index", b"index", "merged", b"merged", "stamp", b"stamp", "subscription", b"subscription"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

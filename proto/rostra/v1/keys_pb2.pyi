@@ -1454,21 +1454,25 @@ class WatchPosition(_message.Message):
 
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
+    STAMP_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Cluster ID. If ACLs filter the keys, it also identifies the visible set: a watch that resumes with different permissions restarts from
     the current keys.
     """
     index: _builtins.int
     """Log index."""
+    stamp: _builtins.int
+    """Identifies the log entry, because a storage rollback reuses indexes. Store it with the other fields. 0: unknown. Since 0.9."""
     def __init__(
         self,
         *,
         cluster_id: _builtins.str = ...,
         index: _builtins.int = ...,
+        stamp: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "index", b"index"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "index", b"index", "stamp", b"stamp"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

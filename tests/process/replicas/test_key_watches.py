@@ -1,5 +1,6 @@
 """gRPC key watches at a replica, which serves them from its views: on each kind of server, and when the history changes."""
 
+import shutil
 from contextlib import contextmanager
 from itertools import islice
 
@@ -10,7 +11,7 @@ from rostra.v1.keys_pb2 import PutKeyRequest, WatchKeysRequest
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 from tests.process.etcd.cluster import on_etcd
 from tests.process.harness import etcd
-from tests.process.harness.deployment import TRUSTING, dev_agent, six_processes
+from tests.process.harness.deployment import TRUSTING, dev_agent, durable_agent, six_processes
 from tests.process.harness.machines import started
 from tests.process.harness.replicas import Replica
 from tests.support.pressure import stretched
@@ -112,3 +113,28 @@ def test_a_watch_that_resumes_in_a_rebuilt_cluster_gets_a_snapshot(server, repli
         server.start()
         eventually(lambda: replica.api.put("/v1/kv/app/b", 1).status_code == 200, LIMIT_S)
         assert content(next(watch(keys, after=before.position))) == (True, [b"1"])
+
+
+def test_a_watch_that_resumes_after_a_storage_rollback_gets_a_snapshot(start, tmp_path):
+    """The new log passes the lost position while another watcher keeps its changes available."""
+    server = start(durable_agent(tmp_path / "server"))
+    replica = start(Replica(tmp_path / "replica", [server]))
+    server.kill()
+    shutil.copytree(server.data / "consensus", tmp_path / "copy")
+    server.start()
+    for number in range(10):
+        server.api.put("/v1/kv/app/lost", number)
+    with keys_at(replica.grpc_address) as edge:
+        lost = next(watch(edge)).position
+    server.kill()
+    shutil.rmtree(server.data / "consensus")
+    shutil.copytree(tmp_path / "copy", server.data / "consensus")
+    server.start()
+    with keys_at(server.grpc_address) as origin, keys_at(replica.grpc_address) as edge:
+        other = watch(origin)
+        next(other)
+        for number in range(20):
+            server.api.put("/v1/kv/app/new", number)
+            for keys in (origin, edge):
+                assert content(next(watch(keys, after=lost, progress_interval_ms=1000))) == (True, [b"%d" % number])
+        assert next(watch(origin)).position.index > lost.index

@@ -92,7 +92,7 @@ def _outline(message: pb.WatchResponse) -> tuple[str, dict[str, Any]]:
     """The kind of a message and its fields. Of entries it has the keys, and whether they exist."""
     kind = message.WhichOneof("content")
     assert kind is not None
-    fields = {field.name: value for field, value in getattr(message, kind).ListFields() if field.name != "index"}
+    fields = {field.name: value for field, value in getattr(message, kind).ListFields() if field.name not in ("index", "stamp")}
     fields["entries"] = [(entry.key, entry.WhichOneof("value")) for entry in fields.get("entries", ())]
     fields["states"] = [(state.number, state.grants) for state in fields.get("states", ())]
     return kind, fields

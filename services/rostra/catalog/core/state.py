@@ -128,6 +128,15 @@ class CatalogState:
         """The time of the log at the present date, to compare with times that the state has from entries."""
         return max(self.time_ns, wall_ns - self.date_lead_ns)
 
+    def stamp_of(self, index: int) -> int:
+        """Returns the stamp of an entry, or 0 if it is not remembered."""
+        known = self._timeline.nearest(index, self.place)
+        return known.stamp if known.index == index else 0
+
+    def latest_date_ns(self, index: int) -> int:
+        """Returns the date of an applied entry, or a later date if the entry is not remembered."""
+        return self._timeline.nearest(index, self.place).stamp + self.date_lead_ns
+
     def relation(self, place: Place) -> Relation:
         """What a place is to the log that this state was made of."""
         return self._timeline.relation(place, self.place)

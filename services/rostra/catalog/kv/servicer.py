@@ -26,6 +26,7 @@ from rostra.common.access.hiding import may_hide_keys, may_hide_results
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.history import Place, Relation
 from rostra.common.model.key_answers import FoundKey, KeyPrefix
 from rostra.common.model.key_history import DEFAULT_KEEP, HistoryChange
 from rostra.common.model.key_rules import MAX_OPERATIONS
@@ -244,11 +245,11 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         progress = ProgressTimer(request.progress_interval_ms)
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         topic = keys_topic(request.key) if request.with_prefix else key_topic(request.key)
-        caller, scope = await self._watcher(request)
+        await self._watcher(request)
         publisher = self._driver.publications.open(topic)
         more = asyncio.Event()
         forget = publisher.listen(more.set)
-        cursor: int | None = request.after.index if request.HasField("after") and request.after.cluster_id == scope else None
+        position = request.after
         try:
             async with self._reads.waking(more):
                 while True:
@@ -256,36 +257,43 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                     if is_confirmed := progress.is_due:
                         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
                     await self._reads.wait_for_leader(Consistency.DEFAULT, timeout_s(request.header))
-                    before = scope
                     caller, scope = await self._watcher(request)
                     may_hide = request.with_prefix and may_hide_keys(caller, request.key)
-                    deltas = self._driver.publications.after(topic, caller, cursor) if cursor is not None and scope == before else None
+                    can_resume = position.cluster_id == scope and self._is_in_log(position, publisher.index)
+                    deltas = self._driver.publications.after(topic, caller, position.index) if can_resume else None
                     if deltas is None:
                         snapshot = publisher.snapshot()
-                        cursor, unsent = snapshot.index, True
+                        position, unsent = self._position(scope, snapshot.index), True
                         time_slice = TimeSlice()
                         while unsent:
                             await self._watcher(request)  # a slow client may take minutes
                             part = snapshot.next_part()
-                            yield _changes(part.entries, caller, scope, cursor, may_hide=may_hide, present=True, more=part.more)
+                            yield _changes(part.entries, caller, position, may_hide=may_hide, present=True, more=part.more)
                             unsent = part.more
                             if unsent and time_slice.is_over():
                                 await time_slice.next()
                         progress.restart()
                         continue
-                    for delta in deltas:
-                        cursor = delta.index
-                        message = _changes(delta.entries, caller, scope, cursor, may_hide=may_hide)
+                    positions = [self._position(scope, delta.index) for delta in deltas]  # the log may be replaced during a yield
+                    for delta, position in zip(deltas, positions, strict=True):
+                        message = _changes(delta.entries, caller, position, may_hide=may_hide)
                         if message.changed or message.removed:
                             yield message
                             progress.restart()
                     if is_confirmed and progress.is_due:
-                        position = keys_pb2.WatchPosition(cluster_id=scope, index=cursor or 0)
                         yield keys_pb2.WatchKeysResponse(progress=True, position=position, may_hide=may_hide)
                         progress.restart()
                     await progress.wait_for(more)
         finally:
             forget()
+
+    def _position(self, scope: str, index: int) -> keys_pb2.WatchPosition:
+        return keys_pb2.WatchPosition(cluster_id=scope, index=index, stamp=self._state.stamp_of(index))
+
+    def _is_in_log(self, position: keys_pb2.WatchPosition, topic_index: int) -> bool:
+        """Returns False if a storage rollback has removed the position. Without stamps, only an index above the topic's shows that."""
+        relation = self._state.relation(Place(position.index, position.stamp))
+        return relation is Relation.SAME or (relation is not Relation.OTHER and position.index <= topic_index)
 
     async def _watcher(self, request: keys_pb2.WatchKeysRequest) -> tuple[Caller, str]:
         """Who watches, and the ID of what it sees: the cluster, and which keys if not all. Raises ``PermissionDenied``."""
@@ -319,12 +327,12 @@ def _transaction(message: keys_pb2.Transaction) -> Transaction:
 
 
 def _changes(
-    entries: bytes, caller: Caller, scope: str, index: int, *, may_hide: bool, present: bool = False, more: bool = False
+    entries: bytes, caller: Caller, position: keys_pb2.WatchPosition, *, may_hide: bool, present: bool = False, more: bool = False
 ) -> keys_pb2.WatchKeysResponse:
     """The message about the changes that the caller may see."""
     message = keys_pb2.WatchKeysResponse(present=present, more=more, may_hide=may_hide)
     if not more:
-        message.position.cluster_id, message.position.index = scope, index
+        message.position.CopyFrom(position)
     for entry in catalog_stream_pb2.TopicDelta.FromString(entries).entries:
         if entry.HasField("key_value"):
             if sees_key(caller, entry.key_value.key):

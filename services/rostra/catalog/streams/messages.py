@@ -106,11 +106,14 @@ def topic_of(message: catalog_stream_pb2.Topic) -> Topic:
 
 
 def responses_for(
-    send: Send | SendTokens, place: Place | None, complete_contact: Callable[[catalog_stream_pb2.WatchResponse], None]
+    send: Send | SendTokens,
+    place: Place | None,
+    stamp_of: Callable[[int], int],
+    complete_contact: Callable[[catalog_stream_pb2.WatchResponse], None],
 ) -> Iterable[catalog_stream_pb2.WatchResponse]:
     """The message to send, split into fragments if it is too large. A single entry can be too large: a service has any number of checks,
     and a summary has the tags of any number of instances."""
-    response = _response(send)
+    response = _response(send, stamp_of)
     if place is not None:
         response.place.index, response.place.stamp = place.index, place.stamp
     if isinstance(send, SendContact):
@@ -127,7 +130,7 @@ def responses_for(
     )
 
 
-def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
+def _response(send: Send | SendTokens, stamp_of: Callable[[int], int]) -> catalog_stream_pb2.WatchResponse:
     message = catalog_stream_pb2.WatchResponse()
     match send:
         case SendPacked():
@@ -137,6 +140,7 @@ def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
         case SendDelta():
             message.delta.subscription, message.delta.index = send.subscription, send.delta.index
             message.delta.hides, message.delta.merged = send.delta.hides, send.delta.is_merged
+            message.delta.stamp = stamp_of(send.delta.index)
             if send.also:
                 message.delta.also.extend(send.also)
             message.delta.MergeFromString(send.delta.entries)
@@ -145,6 +149,8 @@ def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
             message.snapshot.more, message.snapshot.visible_set = send.part.more, send.visible_set
             message.snapshot.hides, message.snapshot.like = send.part.hides, send.like
             message.snapshot.once, message.snapshot.receipt, message.snapshot.fresh = send.once, send.receipt, send.fresh
+            if not send.once:
+                message.snapshot.stamp = stamp_of(send.part.index)
             message.snapshot.MergeFromString(send.part.entries)
         case SendTokens():
             message.tokens.CopyFrom(send.states)

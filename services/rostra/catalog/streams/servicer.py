@@ -209,7 +209,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                         messages = (
                             message
                             for number, send in enumerate(sends)
-                            for message in responses_for(send, None if number else place, complete_contact)
+                            for message in responses_for(send, None if number else place, self._driver.state.stamp_of, complete_contact)
                         )
                         for message in in_batches(messages) if opening.batches and len(sends) > 1 else messages:
                             yield message

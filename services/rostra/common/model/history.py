@@ -48,18 +48,21 @@ class Timeline:
         """Takes the stamp of the last entry, before the next one is applied."""
         self._stamps.append(stamp)
 
+    def nearest(self, index: int, last: Place) -> Place:
+        """Returns the entry with this index, or else the closest one that is remembered."""
+        back = min(last.index - index, len(self._stamps))
+        return Place(last.index - back, self._stamps[-back]) if back > 0 else last
+
     def relation(self, place: Place, last: Place) -> Relation:
         """Compares ``place`` with the log whose last applied entry is ``last``."""
         if not place.index:
             return Relation.SAME
-        back = last.index - place.index
-        if back < 0:
+        if place.index > last.index:
             return Relation.OTHER if 0 < place.stamp < last.stamp else Relation.AHEAD
-        known = min(back, len(self._stamps))
-        stamp = self._stamps[-known] if known else last.stamp
-        if known < back or not place.stamp:
-            return Relation.OTHER if stamp < place.stamp else Relation.UNKNOWN
-        return Relation.SAME if stamp == place.stamp else Relation.OTHER
+        known = self.nearest(place.index, last)
+        if known.index != place.index or not place.stamp:
+            return Relation.OTHER if known.stamp < place.stamp else Relation.UNKNOWN
+        return Relation.SAME if known.stamp == place.stamp else Relation.OTHER
 
 
 class History:

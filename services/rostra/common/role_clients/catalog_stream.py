@@ -333,7 +333,8 @@ async def _watch_event(message: catalog_stream_pb2.WatchResponse) -> WatchEvent 
     match message.WhichOneof("content"):
         case "delta":
             delta = message.delta
-            return Delta(delta.subscription, delta.index, await _entries(delta.entries), delta.hides, tuple(delta.also), delta.merged)
+            entries = await _entries(delta.entries)
+            return Delta(delta.subscription, delta.index, entries, delta.hides, tuple(delta.also), delta.merged, delta.stamp)
         case "snapshot":
             part = message.snapshot
             entries = unpack(packed) if (packed := part.packed_instances) else await _entries(part.entries)
@@ -349,6 +350,7 @@ async def _watch_event(message: catalog_stream_pb2.WatchResponse) -> WatchEvent 
                 part.receipt,
                 len(packed),
                 part.fresh,
+                part.stamp,
             )
         case "resumed":
             return Resumed(message.resumed.subscription, message.resumed.index, message.resumed.once, message.resumed.fresh)

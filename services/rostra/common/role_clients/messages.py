@@ -103,6 +103,8 @@ class SnapshotPart(Struct, frozen=True):
     """Size of the entries in the message, if they came packed."""
     fresh: bool = False
     """Whether the answer is as fresh as its question demands."""
+    stamp: int = 0
+    """The stamp of the log entry at ``index``; 0: unknown."""
 
 
 class Delta(Struct, frozen=True):
@@ -116,6 +118,8 @@ class Delta(Struct, frozen=True):
     also: tuple[int, ...] = ()
     is_merged: bool = False
     """Whether it stands for several deltas."""
+    stamp: int = 0
+    """The stamp of the log entry at ``index``; 0: unknown."""
 
 
 class Resumed(Struct, frozen=True):

@@ -24,6 +24,7 @@ MESSAGE_BYTES: Final = 100
 """Memory for a message without its data."""
 MAX_FETCHES: Final = 32
 """Most concurrent calls for missed changes. They count against the limit of forwarded streams."""
+MAX_VERDICTS: Final = 64
 
 ResumeAtCatalog = Callable[[WatchPosition], AsyncGenerator[WatchKeysResponse, None]]
 """Resumes the watch at the catalog, with progress messages."""
@@ -103,6 +104,8 @@ class KeyFeed:
         self._fetching = asyncio.Lock()
         self._lost_index = -1
         """The catalog cannot resume after this index, or a lower one."""
+        self._verdicts: dict[tuple[str, int, int], bool] = {}
+        """The catalog's results for ``can_resume``, by history, index and stamp."""
         self._restart()
         subscription.pins += 1  # also while all watchers are busy sending
         self._stop_listening = self.view.listen(self._on_change)
@@ -119,6 +122,27 @@ class KeyFeed:
     def after(self, index: int) -> tuple[int, bytes] | None:
         """Returns the index and message of the next change, or None if it is not here. The message is empty if only the index rose."""
         return self._recent.after(index) or self._fetched.after(index)
+
+    def position_at(self, index: int) -> WatchPosition:
+        """Returns a position of this feed. Only the newest one has a stamp."""
+        place = self._subscription.place
+        return WatchPosition(cluster_id=self.scope, index=index, stamp=place.stamp if place is not None and place.index == index else 0)
+
+    async def can_resume(self, position: WatchPosition, resume: ResumeAtCatalog) -> bool:
+        """Whether a client's position belongs to the current log. Watchers that resume from the same one share a call to the catalog."""
+        if position.cluster_id != self.scope:
+            return False
+        if position.index <= self.view.index and position.stamp in (0, self.position_at(position.index).stamp):
+            return True
+        question = (self.history, position.index, position.stamp)
+        async with self._fetching, self._feeds.fetches:
+            if question not in self._verdicts:
+                async with aclosing(resume(position)) as messages:
+                    first = await anext(messages, None)
+                if len(self._verdicts) >= MAX_VERDICTS:
+                    self._verdicts.clear()
+                self._verdicts[question] = first is not None and not first.present
+            return self._verdicts[question]
 
     def mark_up_to_date(self, watcher: object) -> None:
         self._up_to_date.add(watcher)
@@ -168,7 +192,7 @@ class KeyFeed:
             if view.index == self._subscription.merged_index or not self._hub.marks_merged_deltas:
                 recent.restart(view.index)
             elif view.delta:
-                position = WatchKeysResponse(position=WatchPosition(cluster_id=self.scope, index=view.index))
+                position = WatchKeysResponse(position=self.position_at(view.index))
                 recent.add(view.index, b"".join((*map(encode_entry, view.delta), position.SerializeToString())))
             recent.end = view.index
             while recent.size > MAX_FEED_BYTES or (recent.size and self._feeds.size > MAX_BYTES):

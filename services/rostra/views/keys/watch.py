@@ -38,7 +38,7 @@ class KeyWatch(CallReader):
         self._request = request
         self._resume = resume
         self._progress = ProgressTimer(request.progress_interval_ms)
-        self.position = WatchPosition(cluster_id=request.after.cluster_id, index=request.after.index) if request.HasField("after") else None
+        self.position: WatchPosition | None = request.after if request.HasField("after") else None
         self._history = ""
         self._may_hide = b""
 
@@ -84,7 +84,12 @@ class KeyWatch(CallReader):
     async def _catch_up(self, feed: KeyFeed, *, is_confirmed: bool) -> AsyncGenerator[Encoded, None]:
         """Yields what the client lacks. Stops early if the permissions change, or the view is dropped."""
         while self._has_same_rights() and feed.history:
-            if self._history not in ("", feed.history):
+            if not self._history and self.position is not None:
+                self._history = feed.history
+                if not await feed.can_resume(self.position, self._resume):
+                    self.position = None
+                continue
+            if self._history != feed.history:
                 self.position = None
             self._history = feed.history
             if self.position is None or self.position.cluster_id != feed.scope:
@@ -92,7 +97,8 @@ class KeyWatch(CallReader):
                     async for part in parts:
                         yield part
             elif (change := feed.after(self.position.index)) is not None:
-                self.position.index, message = change
+                index, message = change
+                self.position = feed.position_at(index)
                 if message:
                     yield Encoded((message,), self._may_hide)
             elif self.position.index < feed.view.index:
@@ -106,7 +112,7 @@ class KeyWatch(CallReader):
                 return
 
     async def _snapshot(self, feed: KeyFeed) -> AsyncGenerator[Encoded, None]:
-        position, time_slice = WatchPosition(cluster_id=feed.scope, index=feed.view.index), TimeSlice()
+        position, time_slice = feed.position_at(feed.view.index), TimeSlice()
         for fragments, more in _in_parts(feed.view.frozen()):
             await self.check_token()  # a slow client may take minutes
             end = WatchKeysResponse(present=True, more=more, position=None if more else position)

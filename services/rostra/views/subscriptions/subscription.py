@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.history import Place
 from rostra.common.model.topics import NAMED, Entry, Topic
 from rostra.errors import RostraError
 from rostra.views.answer import Answer
@@ -31,7 +32,7 @@ class TopicSubscription:
 
     ``mark`` names a kept view on the stream, and ``confirmed_in`` is the round in which a server confirmed it (``confirmations``).
     ``changed_index`` is that of the last change that a server has reported without its content, and ``merged_index`` that
-    of the last delta that stood for several.
+    of the last delta that stood for several. ``place`` is the log entry of the last snapshot or delta.
 
     ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
     the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
@@ -60,6 +61,7 @@ class TopicSubscription:
         "parts",
         "parts_size",
         "pins",
+        "place",
         "questions",
         "refusal",
         "refused",
@@ -89,6 +91,7 @@ class TopicSubscription:
         self.questions = self.answered_at = 0
         self.consistency = self.answered_as = Consistency.STALE
         self.mark = self.confirmed_in = self.changed_index = self.merged_index = 0
+        self.place: Place | None = None
         self.kept_at: float | None = None
         self.version: object = None
         self.unread, self.unread_since = 0, now

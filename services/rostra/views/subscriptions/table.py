@@ -348,6 +348,7 @@ class Subscriptions:
         parts, size = subscription.parts or (), subscription.parts_size
         subscription.parts, subscription.parts_size, subscription.reloads_at = None, 0, None
         view.hides, subscription.loaded = last.hides, not last.once
+        subscription.place = Place(last.index, last.stamp)
         if example is None:
             view.load(self.history.name, index, parts, size)
         else:
@@ -366,6 +367,7 @@ class Subscriptions:
             if each.parts is not None or (each.live_at is None and not each.offered):
                 raise Resync(f"a delta of {each.topic} came before its snapshot was whole")
             each.view.hides = delta.hides
+            each.place = Place(delta.index, delta.stamp)
             if delta.is_merged:
                 each.merged_index = delta.index
         first, *others = receivers

@@ -113,6 +113,31 @@ async def test_a_watch_resumes_at_the_agent_or_the_catalog(tmp_path, who, route)
             assert [message.present for message in await collect(watch(second, who, after=lost))] == [True]
 
 
+@pytest.mark.parametrize("who", RIGHTS)
+@pytest.mark.parametrize("wanted", [PREFIX, KEY])
+@in_virtual_time
+async def test_a_position_of_a_log_that_was_rolled_back_gets_a_snapshot(tmp_path, who, wanted):
+    async with port_at(tmp_path, "client") as (site, port):
+        staying = watch(port, who, wanted)
+        await staying.read()
+        put(site, b"1")
+        put(site, b"2")
+        older, newest = [(await staying.read()).position for _ in range(2)]
+        put(site, b"", b"other")
+        lost = [(newest.index + 1, 0), (newest.index + 50, 0), (newest.index, newest.stamp - 1), (older.index, older.stamp - 1)]
+        for place in (site, port):
+            for index, stamp in lost:
+                after = {"cluster_id": newest.cluster_id, "index": index, "stamp": stamp}
+                assert [message.present for message in await collect(watch(place, who, wanted, after=after), 1)] == [True]
+            without_stamp = {"cluster_id": older.cluster_id, "index": older.index}
+            assert values(await collect(watch(place, who, wanted, after=without_stamp), 1)) == [b"2"]
+        before = port.forwarded
+        resumed = await asyncio.gather(*(collect(watch(port, who, wanted, after=older), 1) for _ in range(20)))
+        assert list(map(values, resumed)) == [[b"2"]] * 20
+        assert port.forwarded - before <= 2
+        staying.cancel()
+
+
 @pytest.mark.parametrize("limit", ["MAX_FEED_BYTES", "MAX_BYTES"])
 @in_virtual_time
 async def test_a_stalled_watcher_holds_little_memory_and_misses_nothing(tmp_path, monkeypatch, limit):
