@@ -69,6 +69,24 @@ def test_an_operator_removes_an_instance_and_confirms_it_after_a_restore(pair, t
     eventually(lambda: server.dns.addresses("db.service.consul") == ["192.0.2.8"], SOON_S)
 
 
+def test_one_command_confirms_what_a_second_restore_holds_back(pair, start_dev, tmp_path):
+    lost, replica = pair
+    wrong, right = str(tmp_path / "wrong.snap"), str(tmp_path / "right.snap")
+    lost.cli("snapshot", "save", wrong)
+    for number in (20, 21, 22):
+        register(replica, f"192.0.2.{number}", Name="mail", ID="mail/1 ?")
+    lost.cli("maint", "-node=agentless-192-0-2-22", "-service=mail/1 ?", "-enable")
+    lost.cli("snapshot", "save", right)
+    new = start_dev()
+    new.cli("snapshot", "restore", wrong)
+    command = re.search(r"confirm all with: rostra (.*)", run(new, "snapshot", "restore", right).stderr)[1]
+    assert new.cli("maint", "-restored").count("mail/1 ?") == 2
+    assert "until confirmed: 2" in run(new, "status").stdout
+    assert run(new, "maint", "-restored", "-enable").returncode == 1
+    assert [new.cli(*command.split()) for _ in range(2)] == [f"Restored instances confirmed: {count}\n" for count in (2, 0)]
+    eventually(lambda: new.dns.addresses("mail.service.consul") == ["192.0.2.20", "192.0.2.21"], SOON_S)
+
+
 def test_a_successor_on_the_shared_node_cannot_renew_its_predecessor(pair):
     def send(client, path, body=None):
         return pair[1].api.ask("PUT", f"/v1/agent/{path}", body, headers={"X-Forwarded-For": client}).status_code

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.runners import RUNNER_SERVICE, is_runner, passing_runners
+from rostra.common.model.virtual_nodes import CONFIRM_ALL
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, forbidden
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN
 from rostra.v1.console_pb2 import AgentlessCounts, CountUnrunChecksResponse
@@ -59,6 +60,12 @@ def of_agentless(counts: AgentlessCounts) -> Verdict:
             State.WARNING,
             f"The limit {counts.reached_limit} is reached, so new registrations fail. {text}",
             "Remove dead instances with rostra services deregister -node NODE -id ID, or raise the limit on the servers.",
+        )
+    if counts.unconfirmed_instances:
+        return Verdict(
+            State.WARNING,
+            f"Restored instances are held back from DNS. {text}",
+            f"List them with rostra maint -restored. Deregister those that have stopped, and confirm the others with {CONFIRM_ALL}.",
         )
     if counts.gateways == GATEWAY_PRESENCE_UNKNOWN:
         return Verdict(State.UNKNOWN, f"The leader has not yet confirmed that a gateway replica is connected. {text}", "Try again in 20 s.")

@@ -19,14 +19,21 @@ R = TypeVar("R", Service, Check)
 class NodeView:
     """Implements ``NodeState``. The node need not exist yet. IDs are compared and sorted without case, as in the catalog.
 
-    ``with_output`` adds the latest output to a listed check.
+    ``with_output`` adds the latest output to a listed check. ``age_s`` returns how long a check has been registered at least.
     """
 
-    def __init__(self, store: Store, node: Node, with_output: Callable[[Check], Check] = lambda check: check) -> None:
+    def __init__(
+        self,
+        store: Store,
+        node: Node,
+        with_output: Callable[[Check], Check] = lambda check: check,
+        age_s: Callable[[Check], float] = lambda check: 0.0,
+    ) -> None:
         if node.name in store.nodes and node.name not in store.virtual.nodes:
             raise Conflict(f'the node "{node.name}" exists and is not a virtual node: deregister or rename it')
         self.store = store
         self.node = node
+        self.age_s = age_s
         self._with_output = with_output
 
     def service(self, service_id: str) -> Service | None:

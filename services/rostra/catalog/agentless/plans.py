@@ -56,9 +56,9 @@ def plan_service(view: NodeView, service: Service, checks: Sequence[Check], *, r
     old = view.service(service.id)
     if old is None or not has_moved(view, old, service):
         return _plan(view, service, checks, replace_checks=replace_checks)
-    if _is_live(view.checks_of(old.id)):
+    if rival := _describe_rival(view, old, service):
         advice = "use a unique ID" if view.node.address else "use a unique ID, or set agentless.client_address on the replicas"
-        raise Conflict(f'ID "{service.id}" belongs to a healthy instance at {old.address or view.node.address}: {advice}')
+        raise Conflict(f'ID "{service.id}" belongs to {rival} at {old.address or view.node.address}: {advice}')
     return _plan(view, service, checks, is_move=True)
 
 
@@ -71,10 +71,17 @@ def has_moved(view: NodeView, old: Service, new: Service) -> bool:
     return (old.address or view.node.address) != (new.address or view.node.address)
 
 
-def _is_live(checks: Sequence[Check]) -> bool:
-    """Whether an instance with these checks is known to be running."""
-    statuses = {check.status for check in checks if check.type != MAINTENANCE or is_unconfirmed(check)}
-    return bool(statuses) and HealthStatus.CRITICAL not in statuses
+def _describe_rival(view: NodeView, old: Service, new: Service) -> str:
+    """Says why ``old`` must stay. Returns an empty text if it is a dead predecessor of ``new``, or nothing shows that it runs."""
+    if fold(old.name) != fold(new.name):
+        return "an instance of another service"
+    checks = view.checks_of(old.id)
+    if any(map(is_unconfirmed, checks)) or all(check.type == MAINTENANCE for check in checks):
+        return ""
+    failing = list(filter(_is_failing, checks))
+    if any(view.age_s(check) >= (check.definition.ttl_s or check.definition.interval_s) for check in failing):
+        return ""
+    return "a starting instance" if failing else "a healthy instance"
 
 
 def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_checks: bool = False, is_move: bool = False) -> Plan | None:
@@ -82,7 +89,7 @@ def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_
     present = {fold(check.check_id): check for check in view.checks_of(service.id)}
     before = {} if is_move else present
     after = {} if replace_checks else {key: check for key, check in before.items() if not is_unconfirmed(check)}
-    predecessors = _dead_owners(view, [check for check in checks if fold(check.check_id) not in present])
+    predecessors = _dead_owners(view, service, [check for check in checks if fold(check.check_id) not in present])
     for check in checks:
         key = fold(check.check_id)
         after[key] = _with_status(view, service, check, before.get(key))
@@ -116,11 +123,12 @@ def _is_failing(check: Check) -> bool:
     return check.status is HealthStatus.CRITICAL and check.type != MAINTENANCE
 
 
-def _dead_owners(view: NodeView, checks: Sequence[Check]) -> tuple[str, ...]:
-    """Returns the IDs of the instances that have these check IDs. Raises ``Conflict`` if one of them is live."""
+def _dead_owners(view: NodeView, service: Service, checks: Sequence[Check]) -> tuple[str, ...]:
+    """Returns the IDs of the instances that have these check IDs. Raises ``Conflict`` unless all are dead predecessors of ``service``."""
     taken = [stored for check in checks if (stored := view.check(check.check_id)) is not None]
     for check in taken:
-        if not check.service_id or _is_live(view.checks_of(check.service_id)):
+        owner = view.service(check.service_id)
+        if owner is None or _describe_rival(view, owner, service):
             raise Conflict(f'CheckID "{check.check_id}" belongs to another instance: use a unique ID')
     return tuple(dict.fromkeys(check.service_id for check in taken))
 

@@ -226,12 +226,16 @@ class Registry(Servicer):
             await self._reads.wait(Consistency.DEFAULT)
             caller = await self._access.caller()
             term = self._expiry.serving_term()
-            view = NodeView(self._state.store, call.node, self._timers.with_output)
+            view = NodeView(self._state.store, call.node, self._timers.with_output, self._age_s)
             held = (*ids, *(check.service_id for check in map(view.check, ids) if check is not None))
             blocker = self._ordered.blocker(call.node.name, held)
             if blocker is None:
                 return _Turn(view, caller, term, held)
             await asyncio.shield(blocker)
+
+    def _age_s(self, check: Check) -> float:
+        registered_ns = self._state.latest_date_ns(check.create_index)
+        return self._timers.seconds_since(min(registered_ns, check.status_since_ns or registered_ns))
 
     async def _write(self, call: Call, turn: _Turn, plan: Plan | None, *, only_once: bool = False) -> None:
         """``only_once`` puts the request ID into the log. That needs a command that is the same in every attempt."""

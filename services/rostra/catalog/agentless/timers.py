@@ -132,6 +132,9 @@ class VirtualTimers:
         tracked = self._tracked.get(_key(check))
         return check if tracked is None or _result(tracked.check) != _result(check) else replace(check, output=tracked.output)
 
+    def seconds_since(self, date_ns: int) -> float:
+        return max(0, self._date_ns() - date_ns) / 1e9
+
     def _track(self, key: Key, check: Check, now: float) -> _Tracked:
         tracked = self._tracked.get(key)
         if tracked is not None and tracked.check is check:
@@ -153,7 +156,7 @@ class VirtualTimers:
             # As at an agent, a new check first has one TTL for its first heartbeat.
             left_s = definition.deregister_critical_service_after_s + (definition.ttl_s if check.create_index == check.modify_index else 0)
             if self._unscanned is not None and check.status_since_ns:  # the time before this leader's timers started counts too
-                left_s -= max(0, self._date_ns() - check.status_since_ns) / 1e9
+                left_s -= self.seconds_since(check.status_since_ns)
             self.queue.set(key, now + max(0, left_s))
         else:
             self.queue.discard(key)

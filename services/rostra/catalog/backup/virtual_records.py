@@ -14,7 +14,7 @@ from rostra.common.agent_api.rules import maintenance_check
 from rostra.common.backup.records import PlacedService, Record
 from rostra.common.model.catalog import SERF_HEALTH, Check, Node
 from rostra.common.model.sessions import Session, has_ttl
-from rostra.common.model.virtual_nodes import UNCONFIRMED, is_unconfirmed, is_virtual
+from rostra.common.model.virtual_nodes import CONFIRM_ALL, UNCONFIRMED, is_unconfirmed, is_virtual
 
 
 class VirtualRecords:
@@ -56,5 +56,5 @@ class VirtualRecords:
 
     def warnings(self, restored: Store) -> list[str]:
         count = sum(map(is_unconfirmed, filter(None, map(restored.checks.get, self._marks))))
-        advice = "They stay out of DNS until their next heartbeat or registration, or until: rostra maint -node NODE -service ID -disable"
+        advice = f"They stay out of DNS until their next heartbeat or registration. If they are running, confirm all with: {CONFIRM_ALL}"
         return [f"Agentless instances that exist only in the backup: {count:,}. {advice}"] if count else []

@@ -7,7 +7,7 @@ from typing import Any
 
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
-from rostra.cli.output import print_line
+from rostra.cli.output import print_line, print_table, tracked
 from rostra.errors import BadRequest, NotFound, Unavailable
 
 NODE_CHECK = "_node_maintenance"
@@ -31,10 +31,13 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("reason", "The reason for the maintenance, shown in the check.", metavar="text")
     parser.value("service", "The ID of one service. Defaults to the whole node.", metavar="id")
     parser.value("node", "Any node in the cluster; requires a leader. Defaults to the agent's node.", default=None, metavar="name")
-    parser.value("datacenter", "The datacenter of -node; the agent's own by default.", metavar="name")
+    parser.switch("restored", "List the agentless instances that a restore holds back. With -disable, confirm all of them.")
+    parser.value("datacenter", "The datacenter of -node or -restored; the agent's own by default.", metavar="name")
     options = parser.parse(arguments)
     _check(options)
-    if options.enable or options.disable:
+    if options.restored:
+        _restored(Api(options, prints_lists=True), confirms=options.disable)
+    elif options.enable or options.disable:
         _change(options)
     else:
         _show(Api(options, prints_lists=True), options.node)
@@ -43,13 +46,15 @@ def run(arguments: Sequence[str]) -> None:
 def _check(options: Namespace) -> None:
     if options.enable and options.disable:
         raise BadRequest("Only one of -enable or -disable may be provided")
+    if options.restored and (options.enable or options.service or options.node is not None):
+        raise BadRequest("-restored cannot be combined with -enable, -service or -node", field="restored")
     if options.reason and not options.enable:
         raise BadRequest("Reason may only be provided with -enable")
     if options.service and not options.enable and not options.disable:
         raise BadRequest("Service requires either -enable or -disable")
     if options.node == "":
         raise BadRequest("-node is empty: specify a node, or omit the flag", field="node")
-    if options.datacenter and options.node is None:
+    if options.datacenter and options.node is None and not options.restored:
         raise BadRequest("-datacenter needs -node", field="datacenter")
 
 
@@ -76,6 +81,29 @@ def _order(options: Namespace, query: Mapping[str, str], doing: str) -> None:
         if refused.code == 404 and not refused.reason:  # the path is unknown
             raise Unavailable(f"Error {doing}: -node needs an agent of version 0.3 or later") from None
         raise
+
+
+def _restored(api: Api, *, confirms: bool) -> None:
+    from rostra.common.model.virtual_nodes import UNCONFIRMED  # imports the whole model, which the other forms do not need
+
+    critical = api.get("/v1/health/state/critical", "getting checks", list)
+    held = [check for check in critical if check["CheckID"].startswith(SERVICE_CHECK) and check["Notes"] == UNCONFIRMED]
+    if confirms:
+        print_line(f"Restored instances confirmed: {sum(_confirm(api, check) for check in tracked(held, 'Confirming')):,}")
+    elif held:
+        print_table([("Node", "Service", "ID"), *((check["Node"], check["ServiceName"], check["ServiceID"]) for check in held)])
+
+
+def _confirm(api: Api, check: Mapping[str, str]) -> bool:
+    """Returns False if the instance has been deregistered meanwhile."""
+    query = {"enable": "false", "service": check["ServiceID"]}
+    try:
+        api.put(path_of("catalog", "maintenance", check["Node"]), "confirming a restored instance", query)
+    except Refused as refused:
+        if refused.code != 404:
+            raise
+        return False
+    return True
 
 
 def _checks_of(api: Api, node: str) -> dict[str, Any]:

@@ -31,6 +31,7 @@ UNCONFIRMED: Final = (
     "Restored from a backup, and not yet confirmed by a heartbeat or a registration. To confirm it, disable maintenance mode."
 )
 """The reason of the maintenance mode that a restore sets. Catalogs and backups store this text, so it must not change."""
+CONFIRM_ALL: Final = "rostra maint -restored -disable"
 REPORT_S: Final = 5.0
 """A replica reports to the leader this often."""
 _ID_NAMESPACE: Final = uuid.UUID("6f1d3c52-8a47-4b0e-9c35-d2e7a1b84f60")

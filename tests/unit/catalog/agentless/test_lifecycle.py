@@ -122,6 +122,25 @@ async def test_a_successor_takes_the_check_id_of_a_dead_instance_even_at_the_lim
         assert ids(leader) == passing(leader) == ["new"]
 
 
+@pytest.mark.parametrize("new_id", ["old", "new"])
+@pytest.mark.parametrize("kind", ["silent", "reports a failure", "probed"])
+@in_virtual_time
+async def test_only_the_same_service_replaces_an_instance_and_only_after_it_had_time_to_report(new_id, kind):
+    check = {**active(tcp="10.0.0.1:80", interval_ms=30_000), "check_id": "health"} if kind == "probed" else starting(30, "health")
+    async with leading() as leader:
+        await leader.register("old", check)
+        if kind == "reports a failure":
+            for status in ("HEALTH_STATUS_PASSING", "HEALTH_STATUS_CRITICAL"):
+                await leader.call("update_ttl", check_id="health", status=status)
+        for wait_s, name in ((0, "web"), (0, "mail"), (25, "web"), (6, "mail")):
+            await asyncio.sleep(wait_s)
+            with pytest.raises(Conflict):
+                await leader.register(new_id, check, name=name, address="10.0.0.2")
+        await leader.elect()
+        await leader.register(new_id, check, address="10.0.0.2")
+        assert [(each.id, each.address) for each in leader.store.services] == [(new_id, "10.0.0.2")]
+
+
 @pytest.mark.parametrize("is_alive", [False, True])
 @in_virtual_time
 async def test_the_heartbeats_of_a_refused_successor_do_not_keep_its_predecessor_passing(is_alive):
@@ -189,6 +208,7 @@ async def test_an_instance_that_only_the_backup_has_waits_for_a_confirmation():
         assert "only in the backup: 5." in (await leader.restore(file)).warnings[0]
         assert (ids(leader), passing(leader)) == ([*gone, "stays"], ["stays"])
         assert "until confirmed: 5." in (await verdict(leader)).text
+        assert (await verdict(leader)).state is State.WARNING
         await leader.beat("beats")
         await leader.beat("resting")
         await leader.register("registers", ttl(600))

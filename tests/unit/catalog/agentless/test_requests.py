@@ -88,6 +88,7 @@ async def test_an_id_moves_only_from_a_failed_instance() -> None:
             await world.register("A", ttl(), address="10.0.0.2")
         with pytest.raises(Conflict, match="CheckID"):
             await world.register("b", ttl(check_id="SERVICE:A"))
+        await asyncio.sleep(11)
         await world.beat("a", "CRITICAL")
         await world.register("a", ttl(), address="10.0.0.2")
         assert ([each.address for each in world.store.services], world.statuses()) == (["10.0.0.2"], ["passing"])
