@@ -81,16 +81,56 @@ def test_stopped_and_restarted_dev_agents_do_not_affect_their_target(agents: Sit
     assert "promoting" not in target.output
 
 
-def test_a_dev_agent_that_started_first_gives_its_vote_to_a_durable_server(agents: Site) -> None:
+def test_a_dev_agent_that_started_first_gives_its_vote_to_a_durable_server_that_cannot_bootstrap(agents: Site) -> None:
     durable = agents.machine("durable")
     early = agents.agent("early", *DEV, f"-retry-join={durable.lan}")
     write(early)
-    durable.start("-server", "-bootstrap-expect=1", f"-retry-join={early.lan}")
+    durable.start("-server", f"-retry-join={early.lan}")
     durable.process.wait_for_line("adding server to raft: early", LIMIT_S)
     wait_for_one_cluster(durable, early)
     wait_for_keys(early, "early")
     early.kill()
     write(durable)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.parametrize("crashes", [True, False])
+def test_durable_servers_do_not_depend_on_a_dev_agent_that_started_first(agents: Site, count, crashes) -> None:
+    durable = [agents.machine(f"s{number}") for number in range(count)]
+    slow_promotion = '-hcl=autopilot { server_stabilization_time = "1h" }'
+    early = agents.agent("early", *DEV[:-1], slow_promotion, f"-retry-join={durable[0].lan}")
+    write(early)
+    for each in durable:
+        each.start("-server", f"-bootstrap-expect={count}", f"-retry-join={early.lan}")
+    write(durable[0])
+    if crashes:
+        early.kill()
+    wait_for_one_cluster(*agents.up, voters=count)
+    for each in agents.up:
+        wait_for_keys(each, "s0")
+
+
+def test_dev_agents_that_list_each_other_recover_from_a_crash_of_the_voter(agents: Site) -> None:
+    servers = [agents.machine(name) for name in "abc"]
+    for each in servers:
+        each.start(*DEV, *(f"-retry-join={other.lan}" for other in servers))
+    wait_for_one_cluster(*servers)
+    voter = agents.wait_for_leader()
+    voter.kill()
+    write(voter.start())
+    for each in servers:
+        wait_for_keys(each, voter.name)
+
+
+def test_a_dev_agent_does_not_hold_up_its_only_server_after_a_lost_disk(agents: Site) -> None:
+    joined = agents.machine("joined")
+    durable = agents.agent("durable", "-server", "-bootstrap", f"-retry-join={joined.lan}", "-node-id=ffffffff-0000-4000-8000-000000000001")
+    write(durable)
+    wait_for_keys(joined.start(*DEV, f"-retry-join={durable.lan}"), "durable")
+    durable.destroy()
+    durable.start()
+    write(joined)
+    wait_for_keys(durable, "joined")
 
 
 def test_dev_agents_follow_a_restarted_target(agents: Site) -> None:

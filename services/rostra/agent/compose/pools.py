@@ -16,7 +16,7 @@ from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.durations import format_duration
 from rostra.common.model.admission import ADMISSION_TAG
 from rostra.common.model.identity import Identity
-from rostra.common.model.servers import CLIENT_ROLE, DEV_JOIN_TAG, ENGINE_TAG, ETCD, EXPECT_TAG, ROLE_TAG, SERVER_ROLE
+from rostra.common.model.servers import BOOTSTRAP_TAG, CLIENT_ROLE, DEV_JOIN_TAG, ENGINE_TAG, ETCD, EXPECT_TAG, ROLE_TAG, SERVER_ROLE
 from rostra.gossip.belonging import Place
 from rostra.gossip.joining import RetryJoin
 from rostra.gossip.pool import PoolConfig
@@ -58,8 +58,8 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
             tags[ENGINE_TAG] = ETCD
         if settings.is_joining_dev:
             tags[DEV_JOIN_TAG] = str(time.time_ns() // 1_000_000)
-        if settings.server.bootstrap:
-            tags["bootstrap"] = "1"
+        if settings.server.bootstrap or settings.server.bootstrap_expect == 1:
+            tags[BOOTSTRAP_TAG] = "1"
         elif settings.server.bootstrap_expect > 1:
             tags[EXPECT_TAG] = str(settings.server.bootstrap_expect)
     if settings.acl.enabled and not settings.acl.report_only:

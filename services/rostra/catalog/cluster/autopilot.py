@@ -3,7 +3,7 @@
 - A server that gossip shows alive becomes a learner. After it has been stable for some time, it becomes a voter. In a cluster that admits
   its nodes, it needs the record of a server.
 - A dev agent with join addresses stays a learner, because each restart empties it. If it has a vote and another kind of server has one
-  too, it is removed and added again.
+  too, it is removed and added again. As the only voter, it adds no servers that can start their own cluster.
 - Others are removed only if Raft has lost contact with it *and* gossip says that it left or failed. A server that gossip does not know
   counts as failed when its time for rejoining is over (``absences``).
 - A failed voter may return. So it stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
@@ -33,7 +33,16 @@ from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.common.beats import next_beat
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import DEV_JOIN_TAG, choose_server, cluster_tag, is_server, may_belong_to, server_address
+from rostra.common.model.servers import (
+    BOOTSTRAP_TAG,
+    DEV_JOIN_TAG,
+    EXPECT_TAG,
+    choose_server,
+    cluster_tag,
+    is_server,
+    may_belong_to,
+    server_address,
+)
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.errors import NotLeader, RostraError
 
@@ -139,6 +148,13 @@ def _is_joining_dev(member: RaftMember, seen: Situation) -> bool:
     return server is not None and DEV_JOIN_TAG in server.tags
 
 
+def _others_bootstrap(seen: Situation) -> bool:
+    """Whether only dev agents vote here, and the other servers can start a cluster. As learners, they could not survive this leader."""
+    others = [each for each in seen.servers.values() if each.status is MemberStatus.ALIVE and DEV_JOIN_TAG not in each.tags]
+    is_dev_cluster = all(_is_joining_dev(member, seen) for member in seen.configuration.members if member.voter)
+    return is_dev_cluster and any(EXPECT_TAG in each.tags or BOOTSTRAP_TAG in each.tags for each in others)
+
+
 def _dev_voter(seen: Situation) -> Change | None:
     """The removal of a dev agent that votes: it started before the servers that it joins, or a leader of version 0.7 promoted it."""
     voters = [member for member in seen.configuration.members if member.voter]
@@ -173,7 +189,7 @@ def _found_by_gossip(seen: Situation) -> Change | None:
         address = server_address(server)
         found = RaftMember(node_id, "", server.name, address, voter=False)
         if not known:
-            if node_id not in seen.leaving or DEV_JOIN_TAG in server.tags:
+            if DEV_JOIN_TAG in server.tags or not (node_id in seen.leaving or _others_bootstrap(seen)):
                 return Change(ChangeKind.ADD, found, "found by gossip")
         elif len(known) == 1 and (known[0].address, known[0].node_name) != (address, server.name):
             return Change(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)

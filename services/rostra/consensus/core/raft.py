@@ -51,7 +51,7 @@ from rostra.consensus.core.quorum import majority, quorum_value
 from rostra.consensus.core.read_index import ReadContext, ReadQueue
 from rostra.consensus.core.ready import Options, Ready
 from rostra.consensus.core.retention import compaction_index
-from rostra.consensus.core.timing import READ_PATIENCE_S, Timing
+from rostra.consensus.core.timing import LEARNER_TIMEOUT_S, READ_PATIENCE_S, Timing
 from rostra.errors import Busy, Conflict, NotFound, NotLeader, NotReady, Unsupported
 
 
@@ -191,11 +191,15 @@ class Core:
     def deadline(self) -> float:
         """When ``tick`` has something to do next; infinity if only other input can change anything."""
         if self.role is not Role.LEADER:
-            return self._election_at + self.holds_back_s if self._may_campaign() else math.inf
+            return self._election_at + self.holds_back_s if self._may_campaign() else self._forget_leader_at
         if not self._progress:
             return math.inf
         transfer_at = math.inf if self._transfer is None else self._transfer.until
         return min(self._heartbeat_at, self._ask_all_at, self._cut_off_at, self._kept_until, transfer_at)
+
+    @property
+    def _forget_leader_at(self) -> float:
+        return math.inf if self.leader is None else self.leader_contact_at + LEARNER_TIMEOUT_S
 
     @property
     def heartbeat_at(self) -> float:
@@ -249,6 +253,9 @@ class Core:
             if self.role is Role.FOLLOWER:
                 self._emit(events.HeartbeatTimedOut(self.leader, self.term))
             self._campaign(now, pre_vote=self.configuration.voters != {self.id})
+        elif now >= self._forget_leader_at and not self._may_campaign():
+            self._lose_sight_of_leader()
+            self._emit(events.BecameFollower(self.term, None, "the leader is silent"))
 
     def _tick_leader(self, now: float) -> None:
         if self._transfer is not None and now >= self._transfer.until:

@@ -14,6 +14,7 @@ completes its proposal instead of contradicting it. docs/design/bootstrap.md sta
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import random
 import threading
@@ -177,7 +178,7 @@ class Bootstrapper:
         while not self._consensus.core.cluster_id:
             others = self._servers.others()
             try:
-                statuses = await self._statuses(others)
+                statuses = await self._statuses([each for each in others if is_dev or not each.is_joining_dev])
                 if is_dev:
                     lasting = {each: status for each, status in statuses.items() if status.leadership.leader or not each.is_joining_dev}
                     _refuse_second_cluster(lasting)
@@ -186,6 +187,8 @@ class Bootstrapper:
                     log.warning("a cluster exists already: this server starts none, and waits until that one adds it", extra=about)
                     await self.run()
                     return
+                else:
+                    await self._check_dev_agents()
                 await self._defer_to_lower_id([server for server, status in statuses.items() if not status.cluster_id])
             except RostraError as error:
                 self._waiting.report(f"bootstrap is waiting: {error}")
@@ -216,6 +219,15 @@ class Bootstrapper:
                 if not refusal or (await self._peers.ask_status(server.address)).cluster_id:  # it may have started one just now
                     raise Conflict(f"server {server.name} starts the cluster, because it has a lower node ID")
 
+    async def _check_dev_agents(self) -> None:
+        """Raises ``Conflict`` if a joining dev agent follows another kind of server. Otherwise such agents do not delay a bootstrap:
+        they abandon their cluster for the new one (``dev_merge``)."""
+        agents = [each for each in self._servers.others() if each.is_joining_dev]
+        ignored = {"", *(each.name for each in agents)}
+        with contextlib.suppress(Unavailable):
+            statuses = await self._statuses(agents)
+            _refuse_second_cluster({each: status for each, status in statuses.items() if status.leadership.leader not in ignored})
+
     async def _statuses(self, servers: Sequence[Server]) -> dict[Server, Status]:
         """Raises ``Unavailable`` if a server does not respond and no other one has a cluster: the silent one may have one."""
         statuses: dict[Server, Status] = {}
@@ -234,7 +246,7 @@ class Bootstrapper:
 
     async def _try(self) -> None:
         """Makes one attempt. Raises a ``RostraError`` that says what is missing."""
-        store, others = self._consensus.core.id, self._servers.others()
+        store, others = self._consensus.core.id, [each for each in self._servers.others() if not each.is_joining_dev]
         if await self._complete_promise(others):
             return
         own = Server(store.node_id, self._peers.identity.name, self._own_address, self._expect)
@@ -244,6 +256,7 @@ class Bootstrapper:
             _check_proposer(own, founders)  # needs no calls
         statuses = await self._statuses(others)
         _refuse_second_cluster(statuses)
+        await self._check_dev_agents()
         stores = {server: PeerId(server.node_id, status.id.store_id) for server, status in statuses.items()} | {own: store}
         levels = {stores[server]: status.command_level for server, status in statuses.items()} | {store: self._consensus.command_level}
         old = [each for each in servers if levels[stores[each]] < ANY_EXPECT_LEVEL]

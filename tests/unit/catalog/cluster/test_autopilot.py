@@ -277,3 +277,11 @@ def test_a_joining_dev_agent_loses_its_vote_once_the_others_can_do_without() -> 
     change = decided([raft("1"), raft("2")], servers)
     assert (change.kind, change.member.node_id) == (ChangeKind.REMOVE, "1")
     assert decided([raft("1")], [server("1"), dev("2")], leaving={"2"}).kind is ChangeKind.ADD
+
+
+@pytest.mark.parametrize("tag", [{"expect": "3"}, {"bootstrap": "1"}])
+def test_a_dev_leader_adds_no_servers_that_can_bootstrap(tag) -> None:
+    founder = replace(server("3"), tags={**server("3").tags, **tag})
+    assert decided([raft("1")], [dev("1"), server("2"), founder]) is None
+    assert decided([raft("1")], [dev("1"), founder, dev("4")]).member.node_id == "4"
+    assert decided([raft("1")], [server("1"), founder]).member.node_id == "3"

@@ -579,6 +579,35 @@ def add_server(cluster: Cluster, name: str) -> Server:
     return server
 
 
+def test_a_learner_forgets_a_silent_leader_but_outwaits_the_slowest_heartbeat() -> None:
+    cluster = Cluster(1)
+    leader = cluster.elect("n1")
+    new = add_server(cluster, "n4")
+    change(leader, ChangeAction.ADD_LEARNER, Member(new.id, Suffrage.LEARNER, "n4"))
+    cluster.advance(0.5)
+    cluster.cut = {"n1"}
+    cluster.advance(3)
+    assert new.core.leader == leader.id
+    cluster.advance(3)
+    assert (new.core.leader, new.core.term) == (None, leader.core.term)
+    cluster.cut = set()
+    cluster.advance(0.5)
+    assert new.core.leader == leader.id
+
+
+@pytest.mark.parametrize("offset", [-1, 1])
+def test_a_conditional_membership_change_needs_exactly_the_current_index(offset: int) -> None:
+    cluster = Cluster(1)
+    leader = cluster.elect("n1")
+    member = Member(add_server(cluster, "n4").id, Suffrage.LEARNER, "n4")
+    change(leader, ChangeAction.ADD_LEARNER, member)
+    cluster.advance(0.5)
+    index = leader.core.history.latest_index
+    with pytest.raises(Conflict, match="is of index"):
+        leader.core.change_membership(ChangeAction.REMOVE, member, cluster.now, only_at_index=index + offset)
+    assert leader.core.change_membership(ChangeAction.REMOVE, member, cluster.now, only_at_index=index) > index
+
+
 def test_4_2_1_a_learner_is_promoted_only_when_it_follows() -> None:
     cluster = Cluster(1)
     leader = cluster.elect("n1")
