@@ -1,5 +1,7 @@
 """Makes changes of registrations durable before they take effect. A change that cannot be written has no effect.
 
+Removals and maintenance are the exceptions, so that a host with a full disk can be drained. They take effect, and are written later.
+
 All pending changes are written together, with one fsync, in a separate thread. They are first applied to a copy of the state. So a
 refused change has no effect, and the records for the disk are known before the state itself changes.
 """
@@ -11,11 +13,14 @@ from collections.abc import Callable, Iterable, Mapping, Set
 from contextlib import suppress
 from typing import Final
 
+from rostra.common.agent_api.rules import MAINTENANCE
 from rostra.common.disk_threads import DiskThreads
-from rostra.errors import Busy
+from rostra.common.model.catalog import Check
+from rostra.common.telemetry import troubles
+from rostra.errors import Busy, RostraError
 from rostra.local.core import LocalState
 from rostra.local.records import Registered
-from rostra.local.storage import LocalStore
+from rostra.local.storage import NOTHING_CHANGED, LocalStore
 
 Change = Callable[[LocalState, float], None]
 """Changes the state, given the time. It is called twice, for the copy and for the state, so it must depend on its arguments only."""
@@ -24,6 +29,7 @@ _Waiting = tuple[Change, "asyncio.Future[Set[str]]"]
 
 MAX_WAITING: Final = 1024
 CLOSE_S: Final = 2.0
+RETRY_S: Final = 1.0
 
 
 class Changes:
@@ -34,6 +40,8 @@ class Changes:
         self._store = store
         self._applied = applied
         self._kept: dict[str, Registered] = {}
+        self._unstored: Set[str] = frozenset()
+        """The keys whose changes are in effect, but not on disk."""
         self._waiting: list[_Waiting] = []
         self._news = asyncio.Event()
         self._thread = DiskThreads(1, "local store")
@@ -43,14 +51,18 @@ class Changes:
         self._kept = self._store.open()
         make(self._state, dict(self._kept), asyncio.get_running_loop().time())
         difference = self._difference([*self._kept, *self._state.registered()], self._state)
-        if difference:
-            self._store.write(difference)
-        self._note(difference)
+        try:
+            if difference:
+                self._store.write(difference)
+        except RostraError as error:
+            self._defer(difference.keys(), error)
+        else:
+            self._note(difference)
         self._applied()
 
     async def make(self, change: Change) -> Set[str]:
         """Applies a change and returns the changed keys once it is durable. Raises what ``change`` raises, ``Busy`` if too many changes
-        wait, or ``RostraError`` if the disk fails."""
+        wait, or ``RostraError`` if the disk fails and the change cannot be deferred."""
         if not self._store.keeps:
             change(self._state, asyncio.get_running_loop().time())
             return self._applied()
@@ -64,13 +76,17 @@ class Changes:
     async def run(self) -> None:
         """Runs until it is cancelled."""
         while True:
-            await self._news.wait()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(RETRY_S if self._unstored else None):
+                    await self._news.wait()
             self._news.clear()
             batch, self._waiting = self._waiting, []
             await self._make_all([(change, done) for change, done in batch if not done.cancelled()])
 
     def close(self) -> None:
         """Waits for the write in progress, unless the disk is stalled. Changes that still wait are lost with the process."""
+        if self._unstored:
+            self._thread.submit(self._store.write, self._difference(self._unstored, self._state))
         with suppress(TimeoutError):
             self._thread.submit(self._store.close).result(CLOSE_S)
         self._thread.shutdown()
@@ -85,20 +101,38 @@ class Changes:
             except Exception as error:
                 _settle(done, error)
             else:
-                accepted.append((change, done, rehearsal.take_changes()))
-        difference = self._difference(set().union(*(keys for _, _, keys in accepted)), rehearsal)
+                accepted.append((change, done, {key: rehearsal.registration(key) for key in rehearsal.take_changes()}))
+        difference = self._difference(set(self._unstored).union(*(records for _, _, records in accepted)), rehearsal)
         if difference:
             try:
                 await loop.run_in_executor(self._thread, self._store.write, difference)
             except Exception as error:
-                for _, done, _ in accepted:
-                    _settle(done, error)
+                for change, done, records in accepted:
+                    _settle(done, self._make_without_disk(change, records, error))
                 return
-        for change, done, keys in accepted:
+        for change, done, records in accepted:
             change(self._state, loop.time())
-            _settle(done, keys)
+            _settle(done, set(records))
         self._note(difference)
         self._applied()
+
+    def _make_without_disk(self, change: Change, records: Mapping[str, Registered | None], failure: Exception) -> Set[str] | Exception:
+        """Applies a change after a failed write, unless it adds or alters a registration. Returns the changed keys, or the error."""
+        for key, record in records.items():
+            if record is not None and not _is_maintenance(record) and record not in (self._kept.get(key), self._state.registration(key)):
+                return failure
+        try:
+            change(self._state, asyncio.get_running_loop().time())
+        except Exception as error:  # it depended on a refused change of its batch
+            return error
+        keys = self._applied()
+        self._defer(self._difference(keys, self._state).keys(), failure)
+        return keys
+
+    def _defer(self, keys: Set[str], failure: Exception) -> None:
+        if keys:
+            self._unstored = {*self._unstored, *keys}
+            troubles.report("unstored", str(failure).removeprefix(NOTHING_CHANGED))
 
     def _difference(self, keys: Iterable[str], state: LocalState) -> dict[str, Registered | None]:
         """Returns the records of these keys that differ from the disk; None for a record to remove."""
@@ -106,12 +140,18 @@ class Changes:
         return {key: record for key, record in wanted.items() if self._kept.get(key) != record}
 
     def _note(self, difference: Mapping[str, Registered | None]) -> None:
-        """Remembers what is on disk now."""
+        """Remembers what is on disk now. Every write includes the deferred changes."""
+        self._unstored = frozenset()
+        troubles.clear("unstored")
         for key, record in difference.items():
             if record is None:
                 self._kept.pop(key, None)
             else:
                 self._kept[key] = record
+
+
+def _is_maintenance(record: Registered) -> bool:
+    return isinstance(record.entry, Check) and record.entry.type == MAINTENANCE
 
 
 def _settle(done: asyncio.Future[Set[str]], outcome: Set[str] | Exception) -> None:

@@ -2,8 +2,7 @@
 
 One LMDB file has one record for each service and check. A change therefore costs one small transaction with one fsync, however many
 registrations there are. A record is a Protobuf message of the public contract, with the secret of the token that made the registration.
-Its key is a hash, because LMDB limits keys to 511 bytes and an ID may be longer. The record ``version`` has the version of the format. An
-acknowledged change is durable.
+Its key is a hash, because LMDB limits keys to 511 bytes and an ID may be longer. The record ``version`` has the version of the format.
 
 A new file gets its name only when it is complete. So an empty file is damage, and never the trace of a crash.
 
@@ -42,6 +41,8 @@ MAP_SIZE: Final = 1 << 30
 
 RESERVE_BYTES: Final = 1 << 20
 """Free space that a write requires on the disk, because the pages of the LMDB tree need room besides the records."""
+
+NOTHING_CHANGED: Final = "nothing was changed: "
 
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _DAMAGED: Final = (
@@ -92,7 +93,7 @@ class LocalStore:
         if self._path is None:
             return
         if self._failure:
-            raise RostraError(f"nothing was changed: {self._failure}")
+            raise RostraError(NOTHING_CHANGED + self._failure)
         try:
             free = os.statvfs(self._path.parent)
             if free.f_bavail * free.f_frsize < RESERVE_BYTES:
@@ -110,7 +111,7 @@ class LocalStore:
             problem = f"{self._path} cannot be written: {error}"
             if not isinstance(error, lmdb.MapFullError) and not any(os.strerror(each) in str(error) for each in _FULL):
                 self._failure = problem
-            raise RostraError(f"nothing was changed: {problem}") from error
+            raise RostraError(NOTHING_CHANGED + problem) from error
 
     def close(self) -> None:
         if self._environment is not None:

@@ -9,11 +9,13 @@ from collections.abc import AsyncIterator, Mapping
 import pytest
 
 from rostra.common.model.catalog import Node, Service
+from rostra.common.telemetry import troubles
 from rostra.errors import BadRequest, Busy, NotFound, RostraError
 from rostra.local.changes import MAX_WAITING, Change, Changes
 from rostra.local.core import LocalState
 from rostra.local.records import Registered
 from rostra.local.storage import LocalStore
+from tests.support.virtual_time import skip
 from tests.support.waiting import until
 
 
@@ -105,13 +107,41 @@ async def test_a_change_that_cannot_be_kept_has_never_been(bench: Bench) -> None
     await bench.changes.make(add("web"))
     applied = len(bench.applied)
     bench.disk.failure = "the disk is full"
-    for change in (add("new"), add("web", 81), remove("web")):
+    for change in (add("new"), add("web", 81)):
         with pytest.raises(RostraError, match="the disk is full"):
             await bench.changes.make(change)
     assert (list(bench.state.services()), bench.state.services()["web"].port, len(bench.applied)) == (["web"], 0, applied)
     bench.disk.failure = ""
     await bench.changes.make(add("new"))
     assert sorted(bench.disk.records) == ["service\0new", "service\0web"]
+
+
+def maintain(service_id: str) -> Change:
+    return lambda state, now: state.set_maintenance(service_id, enable=True, reason="", now=now)
+
+
+async def test_removals_and_maintenance_take_effect_on_a_full_disk_and_are_stored_later(bench: Bench) -> None:
+    await bench.changes.make(add("web"))
+    bench.disk.failure = "the disk is full"
+    batch = (add("new"), maintain("new"), remove("web"), maintain(""))
+    results = await asyncio.gather(*map(bench.changes.make, batch), return_exceptions=True)
+    assert [type(result) for result in results] == [RostraError, NotFound, set, set]
+    assert (list(bench.state.services()), list(bench.state.checks())) == ([], ["_node_maintenance"])
+    assert "unstored" in [each.kind for each in troubles.present()]
+    bench.disk.failure = ""
+    await skip(1)
+    await until(lambda: "unstored" not in [each.kind for each in troubles.present()])
+    assert list(bench.disk.records) == ["check\0_node_maintenance"]
+
+
+async def test_a_deferred_removal_does_not_undo_a_later_registration(bench: Bench) -> None:
+    await bench.changes.make(add("web"))
+    bench.disk.failure = "the disk is full"
+    await bench.changes.make(remove("web"))
+    await bench.changes.make(add("web"))
+    bench.disk.failure = ""
+    await bench.changes.make(add("other"))
+    assert sorted(bench.disk.records) == ["service\0other", "service\0web"]
 
 
 async def test_a_change_that_is_refused_touches_neither_disk_nor_state(bench: Bench) -> None:

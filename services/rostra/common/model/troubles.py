@@ -44,6 +44,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         "Fix the cause shown in the last error or another status line. If an entry is refused, run rostra explain SERVICE on this node.",
         is_gossiped=False,
     ),
+    "unstored": Kind(
+        "sync",
+        False,
+        "The node cannot store its registrations. It refuses new ones, and a restart would undo recent deregistrations and maintenance.",
+        "Free at least 1 MiB in its data directory. After any other disk error, restart the agent and repeat those changes.",
+    ),
     "stale_views": Kind(
         "sync",
         True,

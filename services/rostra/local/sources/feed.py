@@ -172,16 +172,15 @@ class Feed:
         return is_done and not self._blocked
 
     async def _apply(self, groups: Sequence[Group]) -> bool:
-        """Returns False if a change could not be made. Only the removal of a stored check, such as maintenance, needs the disk."""
+        """Returns False if a change could not be made."""
         is_done = True
         for some in _slices(groups):
             refusals: dict[str, RostraError] = {}
             try:
                 await self._driver.change_here(partial(self._define, some, refusals))
             except RostraError as error:
-                if len(some) == 1:
-                    log.error("change of a source is not applied", extra={"origin": printable(some[0].name), "reason": error})
-                is_done &= len(some) > 1 and all([await self._apply([group]) for group in some])
+                log.error("change of a source is not applied", extra={"origin": printable(some[0].name), "reason": error})
+                is_done = False
                 continue
             for group in some:
                 self._note(group, refusals.get(group.name))

@@ -277,15 +277,12 @@ async def test_maintenance_and_heartbeats_survive_a_restart_only_with_their_inst
     store.close()
 
 
-async def test_a_full_disk_delays_only_the_instance_that_has_something_stored(tmp_path: Path) -> None:
+async def test_a_full_disk_does_not_keep_an_instance_that_has_something_stored(tmp_path: Path) -> None:
     async with living(folder=tmp_path) as life:
         life.feed.deliver([box("a"), box("b")])
         await until(lambda: len(life.in_catalog) == 2)
         await life.driver.change(lambda state, now: state.set_maintenance("a", enable=True, reason="", now=now))
         life.disk.is_full = True
-        life.feed.deliver([box("c")])
-        await until(lambda: life.in_catalog == ["a", "c"])
-        life.disk.is_full = False
         life.feed.deliver([box("c")])
         await until(lambda: life.in_catalog == ["c"])
 
