@@ -13,6 +13,8 @@ from rostra.common.system import disable_grpc_fork_handlers
 
 # Must be set before the import of grpc: its C core would print errors that rostra reports itself, in one line.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+# The default resolver, c-ares, merges lines of /etc/hosts that share an alias, and can return the address of another host.
+os.environ.setdefault("GRPC_DNS_RESOLVER", "native")
 disable_grpc_fork_handlers()
 # The rest of this library is an HTTP server and client, which take 3 MB.
 import_only("prometheus_client", "core", "gc_collector", "platform_collector", "process_collector")
@@ -49,6 +51,7 @@ from rostra.agent.vitals import Vitals
 from rostra.agent.workers import end_with_parent
 from rostra.common.disk_threads import on_disk
 from rostra.common.model.identity import Identity
+from rostra.common.name_lookup import use_name_lookup
 from rostra.common.process_limits import set_agent_limits, shared_opener
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.wake_ups import take_all_wake_ups
@@ -117,6 +120,7 @@ def _run(argv: Sequence[str], role: str | None) -> int:
                 if dev_folder is not None:
                     logs.show(dev_role_banner(loaded.settings))
             take_all_wake_ups(runner.get_loop())
+            use_name_lookup(runner.get_loop())
             waiting = WaitingPort(loaded.settings.telemetry.metrics_addr)
             if loaded.settings.keeps_certificates:
                 from rostra.agent.admission.entry import enter

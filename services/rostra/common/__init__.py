@@ -21,6 +21,7 @@ Single modules:
 ``listening``       binds sockets; ``accepting`` limits their connections
 ``sending``         detects a client that has stopped reading
 ``aws``             the region of AWS
+``name_lookup``     resolves host names, each in a thread of its own
 ``client_tls``      TLS contexts for clients
 ``http_exchange``   an HTTP request and its response, for checks and logins
 ``http_route``      its way to a provider or to Kubernetes; ``proxies`` chooses the proxy

@@ -139,7 +139,6 @@ class CheckRuns:
                         continue
         finally:
             self._group = None
-            self._dialer.close()
 
     async def _run_one(self, check_id: str, entry: _ActiveCheck) -> None:
         assert entry.runner is not None

@@ -11,7 +11,7 @@ from grpc import aio
 from rostra.common.rpc.caller import CLIENT, CLIENT_KEY, TOKEN, TOKEN_KEY
 from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES, Channel
 from rostra.common.rpc.status import MAX_OWN_TEXT_BYTES, OWN_USER_AGENT
-from rostra.common.rpc.targets import host_name, to_grpc
+from rostra.common.rpc.targets import host_name, to_target
 from rostra.common.tracing.steps import STEP
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, parts
 from rostra.connecting.keepalive import QUIET_S
@@ -70,10 +70,10 @@ def connect(target: str, credentials: grpc.ChannelCredentials | None = None, nam
         raise BadRequest(f"{target!r} is neither HOST:PORT nor unix:PATH", field="address")
     options = [*(dict(_OWN_OPTIONS) | (_FOR_NAMES if host_name(target) else {})).items()]
     if credentials is None:
-        return TokenChannel(aio.insecure_channel(to_grpc(target), options=options))
+        return TokenChannel(aio.insecure_channel(to_target(target), options=options))
     if name:
         options.append(("grpc.ssl_target_name_override", name))
-    return TokenChannel(aio.secure_channel(target, credentials, options=options))
+    return TokenChannel(aio.secure_channel(to_target(target), credentials, options=options))
 
 
 def connect_to_provider(address: str, credentials: grpc.ChannelCredentials, name: str) -> aio.Channel:
@@ -90,8 +90,8 @@ def connect_outside(
     limits = {"grpc.max_receive_message_length": max_answer_bytes, "grpc.max_send_message_length": -1}
     options = [*(dict(OPTIONS) | limits).items()]  # gRPC takes the first value of an option that is there twice
     if credentials is None:
-        return aio.insecure_channel(target, options=options)
-    return aio.secure_channel(target, credentials, options=options)
+        return aio.insecure_channel(to_target(target), options=options)
+    return aio.secure_channel(to_target(target), credentials, options=options)
 
 
 class TokenChannel(Channel):

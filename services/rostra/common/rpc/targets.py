@@ -33,6 +33,11 @@ def to_grpc(address: str) -> str:
     return UNIX + os.path.join(folder, name).translate(_ESCAPES)
 
 
+def to_target(address: str) -> str:
+    """As ``to_grpc``, for a channel. A name gets a scheme, because gRPC would read a host such as ``dns`` as one."""
+    return f"dns:///{address}" if host_name(address) and "/" not in address else to_grpc(address)
+
+
 def host_name(address: str) -> str:
     """Returns the host of ``HOST:PORT`` if it is a name, and an empty text for an IP address or a unix socket."""
     host = "" if address.startswith(UNIX) else address.rpartition(":")[0].strip("[]")

@@ -9,7 +9,6 @@ import ipaddress
 import os
 import socket
 import ssl
-import threading
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
@@ -20,6 +19,7 @@ from rostra.common.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
 from rostra.common.model.runners import NOT_ALLOWED
 from rostra.common.model.virtual_nodes import LOOPBACK, is_loopback
+from rostra.common.name_lookup import NameLookup
 from rostra.connecting.rules import in_order
 from rostra.connecting.streams import Streams, race
 
@@ -58,7 +58,7 @@ class Dialer(Struct):
     """Judges the IP address of each connection, for checks of external nodes. None: all are permitted."""
     is_for_other_host: bool = False
     """Refuses loopback addresses, because the check's author means those of another host."""
-    _lookups: dict[str, asyncio.Future[list[str]]] = field(default_factory=dict)
+    _names: NameLookup = field(default_factory=NameLookup)
     _contexts: dict[tuple[Tls, bool], ssl.SSLContext] = field(default_factory=dict)
     _loading: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -136,57 +136,13 @@ class Dialer(Struct):
         return context
 
     async def _look_up(self, host: str) -> list[str]:
-        """Looks up a name. Concurrent calls for one name share one look-up, so that a name that hangs blocks only one thread. The
-        threads have no common limit, because the names of one silent zone would use it up."""
-        future = self._lookups.get(host)
-        if future is None:
-            future = self._lookups[host] = asyncio.ensure_future(self._ask_system(host))
-            future.add_done_callback(lambda done: self._looked_up(host, done))
-        return await asyncio.shield(future)
-
-    def _looked_up(self, host: str, done: asyncio.Future[list[str]]) -> None:
-        self._lookups.pop(host, None)
-        if not done.cancelled():
-            done.exception()  # marks the error as retrieved, even if all callers were cancelled
-
-    def close(self) -> None:
-        """Cancels all look-ups."""
-        for future in list(self._lookups.values()):
-            future.cancel()
-
-    async def _ask_system(self, host: str) -> list[str]:
-        loop = asyncio.get_running_loop()
-        answer: asyncio.Future[list[str]] = loop.create_future()
-
-        def settle(found: list[str] | None, problem: str) -> None:
-            if not answer.done():
-                if found is None:
-                    answer.set_exception(DialError(f"dial tcp: lookup {host}: {problem}"))
-                else:
-                    answer.set_result(found)
-
-        def ask() -> None:
-            found: list[str] | None = None
-            problem = ""
-            try:
-                infos = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-                # IPv4 first, as Consul prefers it for names that have both.
-                infos.sort(key=lambda info: info[0] != socket.AF_INET)
-                found = in_order(infos)
-            except (OSError, UnicodeError) as error:
-                none_such = isinstance(error, UnicodeError) or error.errno in (socket.EAI_NONAME, socket.EAI_NODATA)
-                problem = "no such host" if none_such else reason(error)
-            try:
-                loop.call_soon_threadsafe(settle, found, problem)
-            except RuntimeError:
-                return  # the loop was closed in the meantime
-
         try:
-            # getaddrinfo cannot be cancelled. A daemon thread does not delay the end of the process.
-            threading.Thread(target=ask, name=f"look-up of {host}", daemon=True).start()
-        except RuntimeError:
-            raise DialError(f"dial tcp: lookup {host}: the system allows the agent no further thread") from None
-        return await answer
+            infos = await self._names.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            none_such = isinstance(error, UnicodeError) or error.errno in (socket.EAI_NONAME, socket.EAI_NODATA)
+            raise DialError(f"dial tcp: lookup {host}: {'no such host' if none_such else reason(error)}") from None
+        # IPv4 first, as Consul prefers it for names that have both.
+        return in_order(sorted(infos, key=lambda info: info[0] != socket.AF_INET))
 
 
 def is_this_host(host: str) -> bool:

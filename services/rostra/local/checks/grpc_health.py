@@ -29,7 +29,7 @@ class GrpcCheck:
     def __init__(self, definition: CheckDefinition, dialer: Dialer) -> None:
         self._target = definition.grpc
         self._address, _, self._service = definition.grpc.partition("/")
-        self._server_name = definition.tls_server_name
+        self._server_name = definition.tls_server_name if definition.grpc_use_tls else ""
         tls = Tls(not definition.tls_skip_verify, definition.tls_server_name, ("h2",), os.environ.get(AUTHORITIES, ""))
         self._tls = tls if definition.grpc_use_tls else None
         self._timeout_s = definition.timeout_s or DEFAULT_TIMEOUT_S
@@ -54,11 +54,7 @@ class GrpcCheck:
     @contextlib.asynccontextmanager
     async def _channel(self) -> AsyncIterator[aio.Channel]:
         host, port = split_address(self._address)
-        if self._tls is None and not self._dialer.is_restricted:  # grpc resolves the name itself
-            async with aio.insecure_channel(host_port(host, port), options=OPTIONS) as channel:
-                yield channel
-            return
-        authority = ("grpc.default_authority", self._server_name or self._address)
+        authority = ("grpc.default_authority", self._server_name or host_port(host, port))
         async with (
             tunnel(await self._dialer.connect(host, port, self._tls)) as target,
             aio.insecure_channel(target, options=[*OPTIONS, authority, ("grpc.http2_scheme", "https" if self._tls else "http")]) as channel,

@@ -90,12 +90,12 @@ class HttpCheck:
         parts = urlsplit(url)
         if parts.scheme not in PORTS:
             raise ExchangeError(f'unsupported protocol scheme "{parts.scheme}"')
-        if not parts.hostname:
+        if not parts.hostname and not parts.port:
             raise ExchangeError("http: no Host in request URL")
         tls = self._tls if parts.scheme == "https" else None
         fields = _headers(parts, self._headers, is_first_host=_host_of(parts) == _host_of(urlsplit(self._url)))
         request = request_bytes(method, _target(parts), fields, body)
-        streams = await self._dialer.connect(parts.hostname, parts.port or PORTS[parts.scheme], tls)
+        streams = await self._dialer.connect(parts.hostname or "localhost", parts.port or PORTS[parts.scheme], tls)
         shows_body = method != "HEAD" and not self._dialer.is_restricted
         await exchange(streams, request, response, wants_body=lambda: shows_body and not self._is_followed(response))
 

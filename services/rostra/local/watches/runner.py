@@ -71,9 +71,6 @@ class Watches(Part):
                     watch.cancel()
                     troubles.clear("watch_refused", source=plan)
 
-    async def stop(self) -> None:
-        self._dialer.close()
-
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"watches": {"configured": str(len(self._plans)), "running_handlers": str(len(self._handlers))}} if self._plans else {}
 

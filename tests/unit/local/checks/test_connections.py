@@ -167,7 +167,6 @@ async def test_a_name_that_hangs_delays_nothing_but_itself(monkeypatch: pytest.M
         assert await asyncio.gather(*hanging[1:]) == [["127.0.0.1"]] * 99
     finally:
         release.set()
-        dialer.close()
 
 
 async def test_of_several_addresses_that_fail_the_first_is_told(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from rostra.common.http_exchange import MAX_BODY, MAX_HEAD
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
-from rostra.local.checks.dialing import Dialer
+from rostra.local.checks.dialing import Dialer, NotPermitted
 from rostra.local.checks.http import HttpCheck
 from rostra.local.checks.outcome import Outcome
 
@@ -303,3 +303,11 @@ async def test_the_first_host_gets_the_credentials_however_the_url_spells_it(url
 
     async with answering(answer) as port:
         assert (await check(url.format(port), header={"Authorization": ("Bearer x",)})).status is PASSING
+
+
+async def test_a_url_with_only_a_port_means_this_machine_but_not_for_a_runner() -> None:
+    async with answering(OK) as port:
+        url = f"http://:{port}/health"
+        assert (await check(url)).status is PASSING
+        with pytest.raises(NotPermitted):
+            await HttpCheck(CheckDefinition(http=url), Dialer(is_for_other_host=True), 100).run()
