@@ -14,8 +14,8 @@ from .podman import Machine, machines_of
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
 
-def start_agent(machine: Machine) -> None:
-    machine.spawn(ROSTRA, "agent", "-dev", "-containers", f"-bind={machine.address}", f"-client={machine.address}")
+def start_agent(machine: Machine, *flags: str) -> None:
+    machine.spawn(ROSTRA, "agent", "-dev", "-containers", f"-bind={machine.address}", f"-client={machine.address}", *flags)
 
 
 def in_catalog(machine: Machine) -> list[int]:
@@ -64,3 +64,29 @@ def test_after_a_crash_of_docker_only_the_containers_that_live_stay_in_dns() -> 
         one.stop_engine()
         one.run("busybox", "kill", "-KILL", *processes)
         wait_for("the dead ones are out of DNS", lambda: in_dns(one, "web") == [8081])
+
+
+@pytest.mark.parametrize("kind", [DockerMachine, Machine], ids=["docker", "podman"])
+@with_docker
+def test_a_hanging_check_has_one_process_and_recovers(kind) -> None:
+    with machines_of(kind) as [one]:
+        start_agent(one, "-enable-script-checks")
+        box, api = serve(one, 8081), f"http://{one.address}:8500/v1/agent"
+        script = "echo started >> /runs; until test -e /done; do sleep 1; done"
+        check = {"Name": "c", "DockerContainerID": box, "Args": ["sh", "-c", script], "Interval": "1s", "Timeout": "3s"}
+        wait_for("it is registered", lambda: httpx.put(f"{api}/check/register", json=check).is_success)
+        wait_for("a run is skipped", lambda: "still running" in httpx.get(f"{api}/checks").json()["c"]["Output"])
+        assert one.engine("exec", box, "cat", "/runs") == "started"
+        one.engine("exec", box, "touch", "/done")
+        wait_for("it passes", lambda: httpx.get(f"{api}/checks").json()["c"]["Status"] == "passing")
+
+
+@with_docker
+def test_a_port_that_is_published_only_for_ipv6_is_no_instance_of_an_ipv4_node() -> None:
+    with machines_of(DockerMachine) as [one]:
+        one.engine("run", "-d", "-p[::]:8081:80", "-lSERVICE_NAME=web", one.busybox(), "httpd", "-f")
+        serve(one, 8082)
+        with pytest.raises(httpx.ConnectError):
+            httpx.get(f"http://{one.address}:8081/")
+        start_agent(one)
+        wait_for("only the other one is in DNS", lambda: in_dns(one, "web") == [8082])

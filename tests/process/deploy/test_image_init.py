@@ -6,9 +6,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import psutil
 import pytest
 
+from tests.support.ports import Ports
 from tests.support.tiers import TESTS
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.ci, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
@@ -55,3 +58,19 @@ def test_the_agent_gets_each_signal_once_and_has_time_to_leave(script, reloads):
 @pytest.mark.parametrize(("script", "code"), [("sleep 600 & exit 3", 3), ("sleep 600 & kill -KILL $$", 137)])
 def test_the_container_exits_with_its_command(script, code):
     assert subprocess.run([*ENTRY, "sh", "-c", script], timeout=60, check=False).returncode == code
+
+
+def test_the_usual_command_reaps_the_orphans_of_probes():
+    with subprocess.Popen([*ENTRY, "agent", "-dev", *Ports.free().flags()], stdout=subprocess.PIPE, text=True) as container:
+        try:
+            assert container.stdout.readline()
+            (init,) = psutil.Process(container.pid).children()
+            subprocess.run(["nsenter", f"--target={init.pid}", "--pid", "sh", "-c", "sleep 600 &"], check=True)
+            (orphan,) = eventually(lambda: [each for each in init.children() if each.name() == "sleep"], 30)
+            orphan.kill()
+            eventually(lambda: not psutil.pid_exists(orphan.pid), 30, "the zombie is gone")
+            init.terminate()
+            container.communicate(timeout=60)
+            assert container.returncode == 0
+        finally:
+            container.kill()

@@ -119,7 +119,6 @@ async def test_a_watch_passes_on_changes_and_ends_with_the_version_of_a_bookmark
         (stream(("ERROR", {"code": 410, "message": "too old"}), end=SILENCE), Expired, "410: too old"),
         (b'HTTP/1.1 410 Gone\r\n\r\n{"message": "too old"}', Expired, "410: too old"),
         (b"HTTP/1.1 502 Bad Gateway\r\n\r\n<html>", Unavailable, "502: Bad Gateway"),
-        (stream(("ADDED", thing(2)), end=b""), Unavailable, "cut off"),
         (stream(("ADDED", 5)), Unavailable, "not one of Kubernetes"),
         (stream(("ADDED", "x" * 2000)), Unavailable, "more than 1000 bytes"),
         (b"SSH-2.0\r\n", Unavailable, "malformed"),
@@ -183,3 +182,11 @@ async def test_a_wrong_kubeconfig_is_named_without_its_secrets(server: Server, u
     with pytest.raises(Unavailable, match=text) as caught:
         await listed(server.client(user, **cluster))
     assert "s3cret" not in str(caught.value)
+
+
+@pytest.mark.parametrize("end", [b"", b'50\r\n{"type": "ADD'])
+async def test_a_cut_watch_resumes_after_its_last_whole_event_but_a_cut_list_fails(server: Server, end: bytes) -> None:
+    server.answers = [stream(("ADDED", thing(2)), end=end)] * 2
+    assert await server.client().watch("/things", {}, dict, "1", lambda *_: None) == "2"
+    with pytest.raises(Unavailable, match="cut off"):
+        await anext(server.client().pages("/things", {}, dict))

@@ -20,14 +20,14 @@ WITH_LOW_PORTS = ("/opt/setpriv", "--inh-caps=+net_bind_service", "--ambient-cap
 
 def main() -> int:
     """Runs the command line, and returns the exit code."""
+    if os.getpid() == 1:
+        from rostra.cli.image.init import continue_below_init
+
+        continue_below_init()
     try:
         if os.path.basename(sys.argv[0]) == "entrypoint":
             program, *arguments = full_command(sys.argv[1:])
             if program != "rostra":
-                if os.getpid() == 1:
-                    from rostra.cli.image.init import continue_below_init
-
-                    continue_below_init()
                 _replace_process([program, *arguments])
             sys.argv[1:] = arguments
         if starts_server(sys.argv[1:]):

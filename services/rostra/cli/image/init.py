@@ -1,4 +1,4 @@
-"""Process 1 of a container whose command is another program, usually a shell that starts the agent.
+"""Process 1 of a container. It reaps orphans, such as those of health probes, and forwards signals.
 
 A shell ignores SIGTERM as process 1. Otherwise it dies without passing the signal on, and dumb-init and tini then end the container before
 the agent has left. Signalling the whole group does not help either: a script that forwards the signal would send the agent a second one,

@@ -118,7 +118,7 @@ class Api:
             raise _refusal(_Status(response.status, status.message))
         if lines is not None and lines.error is not None:
             raise lines.error
-        if not response.is_complete:
+        if lines is None and not response.is_complete:  # a load balancer cuts a quiet watch, which then resumes
             raise Unavailable(f"the answer of Kubernetes was cut off after {response.tail.total} bytes")
         self._kept = access if access.is_from_plugin else None
         return response.tail.data

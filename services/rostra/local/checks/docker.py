@@ -33,6 +33,8 @@ class DockerCheck:
         self._timeout_s = definition.timeout_s or SCRIPT_TIMEOUT_S
         self._limit = output_max_size
         self._engine = DockerEngine(os.environ, dialer)
+        self._unfinished = ""
+        """The path of an exec that may still run. The engine does not stop one whose client has left."""
 
     async def run(self) -> Outcome:
         try:
@@ -48,6 +50,8 @@ class DockerCheck:
             return critical(f"docker exec in container {self._container}: read: {reason(error)}")
 
     async def _run(self) -> Outcome:
+        if self._unfinished and await self._is_running(self._unfinished):
+            return critical(f"docker exec in container {self._container}: timed out, and is still running")
         request = {"AttachStdout": True, "AttachStderr": True, "Cmd": list(self._args)}
         created, answer = await self._engine.call("POST", f"/containers/{quote(self._container, safe='')}/exec", request)
         if created == 404:
@@ -55,12 +59,18 @@ class DockerCheck:
         exec_id = answer.get("Id")
         if created != 201 or not isinstance(exec_id, str):
             raise ExchangeError(f"create exec failed for container {self._container} with status {created}: {answer.get('message', '')}")
-        path = f"/exec/{quote(exec_id, safe='')}"
+        path = self._unfinished = f"/exec/{quote(exec_id, safe='')}"
         tail = Tail(self._limit)
         started = await self._engine.stream("POST", f"{path}/start", {"Detach": False, "Tty": False}, _Demultiplexer(tail))
         if started not in (101, 200):
             raise ExchangeError(f"start exec failed for container {self._container} with status {started}")
-        return Outcome(status_of(await self._exit_code(path)), captured(tail, self._limit))
+        code = await self._exit_code(path)
+        self._unfinished = ""
+        return Outcome(status_of(code), captured(tail, self._limit))
+
+    async def _is_running(self, path: str) -> bool:
+        status, answer = await self._engine.call("GET", f"{path}/json")
+        return status == 200 and answer.get("Running") is True
 
     async def _exit_code(self, path: str) -> int:
         while True:

@@ -80,7 +80,7 @@ class _Mapping:
         places = self._places(routes.labelled)
         if routes.is_undecided:  # these labels may add ports, but take none away
             places.open |= self._places(()).open
-        routed = routes.choose_ports(places.lowest, places.open.keys() | places.on_loopback)
+        routed = routes.choose_ports(places.lowest, places.open.keys() | places.unreachable.keys())
         self._note_closed(places, routed)
         found = self._of_ports(places, routed)
         if not places.is_in_network:
@@ -123,7 +123,7 @@ class _Mapping:
         ports = set(places.open) if self._wants_all_ports else (counted | routed | named) & places.open.keys()
         found: dict[Port, _Instance] = {}
         # The first port gets a shared SERVICE_ID. A port that does not change the others' names must not take their ID either.
-        for port in sorted(self._kept(ports, routed | named), key=lambda port: (port not in counted, port in places.on_loopback)):
+        for port in sorted(self._kept(ports, routed | named), key=lambda port: (port not in counted, port in places.unreachable)):
             has_suffix = len(counted if port in counted else counted | ports) > 1
             try:
                 found[port] = self._instance(port, places.open[port], {each.id for each, _ in found.values()}, has_suffix=has_suffix)

@@ -14,6 +14,7 @@ from rostra.local.sources.container_labels import Port
 
 MAX_INSTANCES: Final = 64
 """Of one container. A range of published ports can have thousands."""
+SWARM_SERVICE: Final = "com.docker.swarm.service.id"
 ROUTED_DRIVERS: Final = frozenset({"overlay", "macvlan", "ipvlan"})
 """Networks of these drivers span machines."""
 
@@ -44,7 +45,8 @@ class Places:
         self.lowest = min(_ports(listed), default=(0, ""))[0]
         """The port that Traefik's Docker provider takes by default; 0: none."""
         self.open: dict[Port, tuple[str, int]] = {}
-        self.on_loopback: set[Port] = set()
+        self.unreachable: dict[Port, str] = {}
+        """The published ports that clients cannot use, each with the reason and the way out."""
         self.has_bindings = bool(bindings)
         self.is_in_network = False
         """Whether clients connect to the container's own address."""
@@ -74,13 +76,15 @@ class Places:
         networks = sorted(self._holder.network_settings.networks or ())
         if inner := next((port[0] for port, place in self.open.items() if place[1] == number != port[0]), 0):
             return f"{subject} is the published one: name the inner port, {inner}"
-        if bound := sorted(port[0] for port in self.on_loopback if number in (0, port[0])):
-            return f"port {bound[0]} is bound to loopback, where no other machine reaches it: publish it without 127.0.0.1"
+        if bound := sorted(port for port in self.unreachable if number in (0, port[0])):
+            return f"port {bound[0][0]} {self.unreachable[bound[0]]}"
         is_host = self._holder.host_config.network_mode == "host"
         if self._rules.network and not is_host and not self.is_in_network:
             return f"it is not in the network {self._rules.network} of containers.network: connect it"
         if not self._own and (self._is_guest or is_host or self.is_in_network):
             return "it exposes no port of its own: set SERVICE_<port>_NAME"
+        if "ingress" in networks and SWARM_SERVICE in (self._holder.config.labels or ()):
+            return f"{subject} is not published on this machine, and Swarm's routing mesh reaches any replica: publish it with mode=host"
         network = self._around.network if self._around.network in networks else next(iter(networks), "NAME")
         where = f" of {self._holder.name.removeprefix('/')}" if self._is_guest else ""
         return (
@@ -103,13 +107,24 @@ class Places:
     def _open_published(self, bindings: dict[Port, list[Binding]]) -> None:
         """Docker lists a port once for IPv4 and once for IPv6. The version of the node's address comes first."""
         for port, bound in bindings.items():
-            for binding in sorted(bound, key=lambda each: (":" in each.host_ip) != (":" in self._rules.address)):
-                address = ip_address(binding.host_ip or "::")
-                if not address.is_loopback:
+            ranked = sorted(bound, key=lambda each: (":" in each.host_ip) != (":" in self._rules.address))
+            for binding in ranked:
+                if not self._obstacle(binding):
+                    address = ip_address(binding.host_ip or "::")
                     self.open[port] = self._rules.address if address.is_unspecified else str(address), int(binding.host_port)
                     break
             else:
-                self.on_loopback.add(port)
+                self.unreachable[port] = self._obstacle(ranked[0])
+
+    def _obstacle(self, binding: Binding) -> str:
+        """Says why clients cannot use a binding; empty if they can."""
+        if binding.host_ip and ip_address(binding.host_ip).is_loopback:
+            return "is bound to loopback, where no other machine reaches it: publish it without 127.0.0.1"
+        if not binding.host_port:
+            return "has no port on the host, as in a routed network: set containers.network to that network"
+        if binding.host_ip == "::" and ":" not in self._rules.address:
+            return "is published only for IPv6, but the node has an IPv4 address: publish it without [::]"
+        return ""
 
 
 def _holder(container: Container, around: Surroundings) -> Container:

@@ -218,7 +218,8 @@ class _Connection:
                 except _FAILURES as error:
                     self._fail(error)
                     return  # the group waits for the other tasks
-                due = (ids ^ self._groups.keys()) | self._unsure
+                registered = {key for key, group in self._groups.items() if group.services}  # Podman may send no health events
+                due = (ids ^ self._groups.keys()) | self._unsure | registered
                 for container_id in due:
                     self._look_at(container_id)
                 if self._awaited is None:
@@ -324,8 +325,9 @@ class _Connection:
                     return None
                 async with asyncio.timeout(INSPECT_S):
                     around = await surroundings_of(container, self._engine)
-                await self._known.look_up(container)
                 before = self._known.containers.get(container_id)
+                if before is None or before.config != container.config:
+                    await self._known.look_up(container)
                 self._known.keep(container_id, container, around)
                 if container != before:
                     self._look_at_guests(container_id)

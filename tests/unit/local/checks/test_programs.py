@@ -28,6 +28,7 @@ from rostra.local.checks.os_service import OsServiceCheck
 from rostra.local.checks.outcome import Outcome
 from rostra.local.checks.script import ScriptCheck
 from tests.support.system import has_ended
+from tests.support.virtual_time import skip
 from tests.support.waiting import eventually, until
 
 from .servers import serving
@@ -344,3 +345,17 @@ async def test_without_an_engine_a_container_is_critical(monkeypatch: pytest.Mon
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
     outcome = await docker("0")
     assert (outcome.status, outcome.output.endswith("none.sock: connect: no such file or directory")) == (CRITICAL, True)
+
+
+async def test_a_script_that_hangs_in_a_container_is_not_started_again(engine: Engine) -> None:
+    check = DockerCheck(CheckDefinition(docker_container_id="0", args=("a",), timeout_s=600), Dialer(), 100)
+    engine.asked = -(10**9)  # it stays running
+    first = asyncio.create_task(check.run())
+    await until(lambda: engine.is_told)
+    await skip(600)
+    assert (await first).output.endswith("timed out")
+    second = asyncio.create_task(check.run())
+    await until(lambda: second.done() or len(engine.commands) > 1)
+    engine.asked = 1
+    assert ((await second).status, len(engine.commands)) == (CRITICAL, 1)
+    assert (await check.run()).status is PASSING

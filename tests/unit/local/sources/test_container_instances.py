@@ -290,3 +290,18 @@ def test_a_heartbeat_of_the_image_beside_a_labelled_check_is_named_until_a_label
         answer["Config"]["Env"].append("SERVICE_CHECK_TTL=30s")
         group = mapped(answer)
         assert (len(group.services[0][1]), "needs heartbeats" in group.problem) == (checks, not labels)
+
+
+@pytest.mark.parametrize(
+    ("bindings", "advice"),
+    [
+        ([{"HostIp": "::", "HostPort": "8081"}], "publish it without [::]"),
+        ([{"HostIp": "0.0.0.0", "HostPort": ""}, {"HostIp": "::", "HostPort": "8081"}], "set containers.network"),
+        (None, "mode=host"),
+    ],
+)
+def test_a_port_that_clients_cannot_reach_is_left_out_with_advice(bindings, advice) -> None:
+    answer = recorded("web", {"com.docker.swarm.service.id": "s"})
+    answer["NetworkSettings"] = {"Ports": {"80/tcp": bindings}, "Networks": {"ingress": {"IPAddress": "10.0.9.2"}}}
+    group = mapped(answer)
+    assert (places(group), advice in group.problem) == ([], True)

@@ -100,14 +100,16 @@ async def test_the_first_list_is_complete_and_an_event_costs_no_list(engine: Rec
         assert set(engine.asked) == {f"GET /containers/{id_of(each)}/json" for each in "ac"}
 
 
-async def test_a_list_makes_up_for_lost_events_and_inspects_only_what_came_or_went(engine: RecordedEngine, folder: Path) -> None:
+async def test_a_list_makes_up_for_lost_events(engine: RecordedEngine, folder: Path) -> None:
+    engine.add("unregistered", {"SERVICE_IGNORE": "1"})
     async with following(engine, folder) as seen:
         engine.asked.clear()
         engine.add("c")
         del engine.containers[id_of("a")]
+        engine.containers[id_of("b")]["State"]["Health"]["Status"] = "unhealthy"
         await skip(LIST_S)
-        await until(seen.has(b="passing", c="passing"))
-        assert f"GET /containers/{id_of('b')}/json" not in engine.asked
+        await until(seen.has(b="critical", c="passing"))
+        assert f"GET /containers/{id_of('unregistered')}/json" not in engine.asked
 
 
 async def test_a_health_that_podman_stores_after_its_event_is_seen(engine: RecordedEngine, folder: Path) -> None:
