@@ -33,7 +33,7 @@ def take_part(sessions: SessionServiceStub, key: str, name: str) -> None:
         if place.leads:  # Begin the work. Send the token with each order: the receiver refuses one that is smaller than the last.
             print(f"{name} leads with the token {place.lock_index}", flush=True)
         else:  # Stop the work.
-            print(f"{name} follows {place.leader_value.decode() or 'nobody'}", flush=True)
+            print(f"{name} follows {place.leader_value.decode(errors='replace') or 'nobody'}", flush=True)
 
 
 if __name__ == "__main__":

@@ -40,9 +40,9 @@ class Configuration:
             self.values.clear()
         self.is_being_read = message.present and message.more
         for record in message.changed:
-            self.values[record.key.decode()] = record.value.decode()
+            self.values[record.key.decode(errors="replace")] = record.value.decode(errors="replace")
         for key in message.removed:
-            self.values.pop(key.decode(), None)
+            self.values.pop(key.decode(errors="replace"), None)
 
 
 if __name__ == "__main__":

@@ -41,7 +41,7 @@ if __name__ == "__main__":
                 with grpc.insecure_channel(address, options=OPTIONS) as channel:
                     watch(CatalogServiceStub(channel), sys.argv[1])
             except grpc.RpcError as error:
-                if error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED):
+                if error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.RESOURCE_EXHAUSTED, grpc.StatusCode.INTERNAL):
                     sys.exit(f"{error.code().name}: {error.details()}")  # for example, the token was deleted
                 print(f"lost the agent ({error.code().name}), trying again", flush=True)
                 time.sleep(0.2)

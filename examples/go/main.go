@@ -127,7 +127,7 @@ func watchKey(ctx context.Context, conn *grpc.ClientConn, request *rostrav1.Watc
 func keepOpen(watch func() error) {
 	for {
 		err := watch()
-		if code := status.Code(err); code != codes.Unavailable && code != codes.ResourceExhausted {
+		if code := status.Code(err); code != codes.Unavailable && code != codes.ResourceExhausted && code != codes.Internal {
 			log.Fatal(err)
 		}
 		fmt.Println("trying again:", status.Convert(err).Message())

@@ -35,7 +35,7 @@ function keepOpen(client, method, request, take) {
     messages.push(message);
     if (!message.more) take(messages.splice(0));
   }).on("error", (error) => {
-    if (error.code !== grpc.status.UNAVAILABLE && error.code !== grpc.status.RESOURCE_EXHAUSTED) fail(error.message);
+    if (![grpc.status.UNAVAILABLE, grpc.status.RESOURCE_EXHAUSTED, grpc.status.INTERNAL].includes(error.code)) fail(error.message);
     console.log("trying again:", error.details);
     setTimeout(keepOpen, 1000, client, method, request, take);
   });

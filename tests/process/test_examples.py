@@ -232,4 +232,6 @@ def test_watch_config_goes_on_after_a_restart_of_the_agent(start_durable: Start,
     watch.wait_for_line(re.escape("{'config/color': 'blue', 'config/size': '10'}"))
     agent.cli("kv", "delete", "config/color")
     watch.wait_for_line(re.escape("{'config/size': '10'}"))
+    agent.cli("kv", "put", "-base64", "config/size", "/w==")
+    watch.wait_for_line("\N{REPLACEMENT CHARACTER}")
     interrupt(watch)

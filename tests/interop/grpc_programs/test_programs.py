@@ -6,10 +6,12 @@ import re
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+import grpc
 import pytest
 
 from tests.process.harness.defaults import SOON_S
@@ -121,6 +123,23 @@ def test_the_examples_notice_a_frozen_agent_and_resume(go: Program, nodejs: Prog
         agent.api.put("/v1/event/fire/after").raise_for_status()
         for watch, resumed in watches:
             eventually(partial(prints_after_retry, watch, resumed), 60, resumed)
+
+
+def test_the_examples_resume_after_the_status_that_a_proxy_gives_a_broken_stream(go: Program, nodejs: Program, tmp_path: Path) -> None:
+    class Broken(grpc.GenericRpcHandler):
+        def service(self, details):
+            return grpc.unary_stream_rpc_method_handler(lambda _, context: context.abort(grpc.StatusCode.INTERNAL, "RST_STREAM"))
+
+    server = grpc.server(ThreadPoolExecutor(2), handlers=[Broken()])
+    address = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+    python = Program([sys.executable, str(EXAMPLES / "watch_service.py")], this_rostra().environment)
+    server.start()
+    try:
+        for program, *arguments in ((python, "web", address), *((pointed(each, address), "watch", "web") for each in (go, nodejs))):
+            with running(program, tmp_path, *arguments) as watch:
+                watch.wait_for_line("trying again", SOON_S)
+    finally:
+        server.stop(0).wait()
 
 
 def prints_after_retry(watch: Running, pattern: str) -> bool:

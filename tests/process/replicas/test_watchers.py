@@ -122,6 +122,15 @@ async def test_a_burst_of_calls_waits_or_is_refused_but_never_cancelled(pair, ki
         assert outcomes.keys() - {"RESOURCE_EXHAUSTED"} == {"OK"}, outcomes
 
 
+async def test_calls_beyond_the_limit_of_one_connection_queue(pair):
+    async with connect(pair[0]) as channel:
+        await channel.channel_ready()
+        stub = CatalogServiceStub(channel)
+        requests = [RegisterRequest(registration={"node": {"name": f"n{number}", "address": "127.0.0.9"}}) for number in range(5000)]
+        codes = await asyncio.gather(*(stub.Register(request).code() for request in requests))
+    assert {code.name for code in codes} - {"RESOURCE_EXHAUSTED"} == {"OK"}
+
+
 async def test_blocking_reads_notice_a_rebuilt_cluster(pair):
     server, replica = pair
     async with connect(replica) as channel:

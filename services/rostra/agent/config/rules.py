@@ -56,7 +56,7 @@ def settle_identity(merged: Merged, machine: Machine, diagnostics: Diagnostics) 
 
 
 def _check_node_name(name: str, origin: str, diagnostics: Diagnostics) -> None:
-    if not name or len(name.encode()) > NODE_NAME_MAX or not name.isprintable() or re.search(r"[\s/]", name):
+    if not name or not name.isprintable() or len(name.encode()) > NODE_NAME_MAX or re.search(r"[\s/]", name):
         diagnostics.problem(
             origin, f"node_name: {shown(name)} is not a valid node name: 1 to {NODE_NAME_MAX} characters without spaces and slashes"
         )

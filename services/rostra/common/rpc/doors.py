@@ -42,6 +42,8 @@ _OPTIONS: Final = (
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_send_message_length", MAX_ANSWER_BYTES),
     ("grpc.max_concurrent_streams", 1000),
+    # A client may start its next call before the server has freed the last one. By default, gRPC refuses such calls.
+    ("grpc.http.overload_protection", 0),
     # By default, gRPC ends calls with CANCELLED once 1,000 wait to be accepted, and each one that has waited for 30 s.
     ("grpc.server.max_pending_requests", MAX_CALLS),
     ("grpc.server.max_pending_requests_hard_limit", MAX_CALLS),

@@ -150,3 +150,8 @@ def test_what_could_not_be_read_is_not_said_to_be_missing_too(problems: Callable
 def test_what_is_no_origin_of_a_web_page_is_refused(origin: str, problems: Callable[..., Any]) -> None:
     (problem,) = problems("-dev", "-hcl", f'http_config {{ web_origins = ["{origin}"] }}')
     assert "is not a web origin, such as https://ops.example" in problem
+
+
+def test_a_node_name_that_is_not_utf_8_is_refused(problems: Callable[..., Any]) -> None:
+    (problem,) = problems("-dev", "-node=" + b"m\xfcller".decode(errors="surrogateescape"))
+    assert "is not a valid node name" in problem
