@@ -20,17 +20,20 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any, Final, NoReturn
+from unittest.mock import patch
 
 import fleet_data as data
 import uvloop
 from msgspec.structs import replace
 
-from rostra.agent.assembly import Assembly
 from rostra.agent.compose.composition import compose
-from rostra.agent.config import Settings, load
+from rostra.agent.config import Loaded, Settings, load
 from rostra.agent.config.settings import AclTokens
-from rostra.agent.control import Control
+from rostra.agent.context import ProcessContext
+from rostra.agent.reloading import Reloader
+from rostra.agent.supervision import Manager
 from rostra.agent.tls.certificates import ProcessCertificates
+from rostra.agent.tokens import AgentTokens
 from rostra.agent.upstream.members import ServersByGossip
 from rostra.agent.wiring import Wiring
 from rostra.common.model.catalog import HealthStatus, ServiceInstance
@@ -39,7 +42,6 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.role_clients.agent import AgentClient
-from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.telemetry.garbage import disable_full_collections
 from rostra.errors import RostraError, Unsupported
@@ -98,12 +100,10 @@ def _server(address: str) -> gossip_pb2.Member:
 class _Servers(ServersByGossip):
     """Takes the number of agents from the stand-in. A list of all of them in each agent would not fit into the memory."""
 
-    def __init__(self, assembly: Assembly, gossip: Gossip) -> None:
-        super().__init__(assembly.gossip(), assembly.identity, assembly.wiring.connector, ())
-        self._stand_in = gossip
+    stand_in: Gossip
 
     def population(self) -> int:
-        return self._stand_in.population
+        return self.stand_in.population
 
 
 def node_name(number: int) -> str:
@@ -145,15 +145,23 @@ class SimulatedAgent:
         identity = Identity(self.name, str(uuid.uuid5(uuid.NAMESPACE_DNS, self.name)), "dc1", data.address(number))
         wiring = Wiring(settings, certificates)
         wiring.handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
-        control = Control(
-            identity, GossipClient(wiring.in_process), config_json=_unsupported, reload=_unsupported, end=_unsupported, drain_s=0
+        self._rng = random.Random(number)
+        process = ProcessContext(
+            settings=settings,
+            reloader=Reloader(Loaded(settings, (), {}, {}, frozenset()), _unsupported, Manager("")),
+            identity=identity,
+            wiring=wiring,
+            stop=_unsupported,
+            tokens=AgentTokens(acl, None),
+            rng=self._rng,
         )
-        assembly = Assembly(settings, identity, wiring, control, None, rng=random.Random(number))
-        assembly.servers_by_gossip = _Servers(assembly, gossip)
-        self._parts, _ = compose(assembly)
-        assert assembly.hub is not None
-        self.process = control.node.own
-        self._hub, self._rng = assembly.hub, assembly.rng
+        with patch("rostra.agent.compose.views.ServersByGossip", _Servers):
+            built = compose(process)
+        assert built.views is not None
+        assert isinstance(built.views.upstreams, _Servers)
+        built.views.upstreams.stand_in = gossip
+        self._parts, self._hub = built.services.parts, built.views.hub
+        self.process = built.control.node.own
         self._reader = LimitedReader(self._hub, self._hub.callers, TOKEN.get)
         self._local = AgentClient(wiring.in_process)
 

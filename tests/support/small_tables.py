@@ -32,7 +32,7 @@ TABLES = {
     "gateway.server.memo": ("MAX_HEADS",),
     "gateway.server.router": ("MAX_PREPARED",),
     "views.callers": ("MAX_TOKENS",),
-    "views.keys.feed": ("MAX_VERDICTS",),
+    "gateway.grpc_port.key_feed": ("MAX_VERDICTS",),
     "views.subscriptions.kept": ("MAX_MISSING",),
     "views.topic_resolver": ("MAX_ABSENT", "MAX_LISTS"),
     "views.view": ("MAX_MEMOS",),

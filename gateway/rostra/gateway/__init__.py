@@ -1,4 +1,5 @@
 """The gateway role: Consul's HTTP API in front of rostra's services (docs/design/gateway.md).
+Its entry point is ``rostra.agent.compose.gateway``.
 
 Each folder imports only those above it:
 
@@ -7,6 +8,7 @@ Each folder imports only those above it:
 ``api``      the endpoints, one folder for each subject
 ``console``  ``/v1/console`` and the web console
 ``server``   sockets and connections, and the steps of a request
+``grpc_port`` the gRPC port for clients
 
 ``traffic``  the requests, errors and latencies of the last minutes
 ``routes``   collects the routes that ``api`` and ``console`` export

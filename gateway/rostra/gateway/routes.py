@@ -12,7 +12,7 @@ from rostra.gateway.api import agent, discovery
 from rostra.gateway.api.base.route import Route, Table
 from rostra.gateway.api.base.subject import Context
 from rostra.gateway.api.base.upstreams import Backends
-from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
+from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv.keys import KeyEndpoints
 from rostra.gateway.api.kv.sessions import SessionEndpoints
 from rostra.gateway.api.kv.transactions import TransactionEndpoint
@@ -30,7 +30,7 @@ def build_table(backends: Backends, settings: GatewaySettings, traffic: Traffic 
     nodes = NodeCoordinates(backends.gossip, backends.catalog, backends.callers)
     reads = Reads(backends.reader, backends.lists, nodes, settings)
     context, table = Context(backends, settings, reads.query_slots, traffic or Traffic()), Table()
-    catalog = AllDatacenters(context, reads)
+    catalog = CatalogRoutes(context, reads)
     table.add(discovery.routes(context, catalog))
     table.add(KeyEndpoints(context, catalog).routes())
     table.add(SessionEndpoints(context).routes(catalog))

@@ -102,3 +102,22 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """DNS domains that this cluster answers. No attacker's web page can have a name in them; see ``browsers``."""
     console: ConsoleSettings = ConsoleSettings()
     limits: Limits = Limits()
+
+
+class GrpcSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """Settings of the gRPC port. Those that ``GatewaySettings`` also has mean the same."""
+
+    addresses: tuple[str, ...]
+    port: int
+    is_port_optional: bool
+    unix_sockets: Ownership
+    keepalive_s: tuple[float, float]
+    """The interval and the timeout of pings."""
+    call_limit_s: float
+    """The deadline of a forwarded call that does not block."""
+    follows_views: bool
+    """Whether calls go to the catalog that the views have chosen, which enforces ACLs if this process does, or to a fixed address."""
+    block_endpoints: tuple[str, ...]
+    allow_write_from: tuple[str, ...]
+    refuses_ipv4: bool
+    """Whether to refuse other machines over IPv4. At the address ``::``, gRPC listens on both IP versions."""

@@ -43,7 +43,6 @@ BATCH: Final = 16
 AT_ONCE: Final = 1000
 """Instances that are sorted into localities without a thread. It takes 2 ms."""
 WAIT_S: Final = 60.0
-"""After this time without a change, a new ``only_passing`` takes effect."""
 RETRY_S: Final = 0.5
 
 
@@ -154,8 +153,15 @@ class Assignments(Part):
 
     def tokens_changed(self) -> None:
         """Called when the agent's tokens have changed. The clients without a token get what the new one may see."""
+        self._restart(lambda key: not key.token)
+
+    def set_only_passing(self, only_passing: bool) -> None:
+        self.only_passing = only_passing
+        self._restart(lambda key: True)
+
+    def _restart(self, is_affected: Callable[[Key], bool]) -> None:
         for key, shared in self._shared.items():
-            if not key.token and shared.task is not None:
+            if is_affected(key) and shared.task is not None:
                 shared.task.cancel()
                 shared.endpoints, shared.seen = None, ()
                 self._start(key, shared)

@@ -479,9 +479,9 @@ class AclMembership(_message.Message):
     fetches_keys: _builtins.bool
     """Whether it fetches gossip keys automatically. Agents before version 0.4 do not."""
     is_edge: _builtins.bool
-    """Whether it is a DNS or gateway replica, which gets no gossip key. Needs level 6."""
+    """Whether it is a DNS or gateway replica, which gets no gossip key. Needs level 6 (see common.proto)."""
     is_link: _builtins.bool
-    """Whether it is another cluster that reads this one through a link. Implies is_edge. Needs level 7."""
+    """Whether it is another cluster that reads this one through a link. Implies is_edge. Needs level 7 (see common.proto)."""
     def __init__(
         self,
         *,
@@ -523,12 +523,12 @@ class AclInvitation(_message.Message):
     uses: _builtins.int
     """How many it has admitted."""
     for_edges: _builtins.bool
-    """It admits only DNS and gateway replicas. Client invitations also admit replicas. Needs level 6."""
+    """It admits only DNS and gateway replicas. Client invitations also admit replicas. Needs level 6 (see common.proto)."""
     link: _builtins.str
-    """The name of the link that it admits; such an invitation admits no machine. Set by InviteLink. Needs level 7."""
+    """The name of the link that it admits; such an invitation admits no machine. Set by InviteLink. Needs level 7 (see common.proto)."""
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___AclLink]:
-        """Policies attached to each admitted node's token. They grant no permissions to the invitation itself. Needs level 5."""
+        """Policies attached to each admitted node's token. They grant no permissions to the invitation itself. Needs level 5 (see common.proto)."""
 
     def __init__(
         self,

@@ -32,7 +32,9 @@ class WatchAclRecordsRequest(_message.Message):
     tokens: _builtins.bool
     """Whether to include tokens."""
     level: _builtins.int
-    """The level of commands that the caller understands. Below 3, tokens come without names, and a "/" in the name of a policy becomes "_"."""
+    """The level of commands (see common.proto) that the caller understands. Below 3, tokens come without names, and a "/" in the name of a
+    policy becomes "_".
+    """
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""

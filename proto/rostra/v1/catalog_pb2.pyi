@@ -167,7 +167,7 @@ class Node(_message.Message):
 
     @_builtins.property
     def locality(self) -> Global___Locality:
-        """Where it runs, if that was given. Needs level 3."""
+        """Where it runs, if that was given. Needs level 3 (see common.proto)."""
 
     def __init__(
         self,
@@ -381,9 +381,9 @@ class Service(_message.Message):
     modify_index: _builtins.int
     """Log index of its last change."""
     proxy_json: _builtins.str
-    """"Proxy" of the HTTP API, as a JSON object. It is stored and returned, but has no effect. Needs level 3."""
+    """"Proxy" of the HTTP API, as a JSON object. It is stored and returned, but has no effect. Needs level 3 (see common.proto)."""
     connect_native: _builtins.bool
-    """"Connect.Native" of the HTTP API. It is stored and returned, but has no effect. Needs level 3."""
+    """"Connect.Native" of the HTTP API. It is stored and returned, but has no effect. Needs level 3 (see common.proto)."""
     @_builtins.property
     def tags(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Labels, in the order given."""
@@ -402,11 +402,13 @@ class Service(_message.Message):
 
     @_builtins.property
     def ports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServicePort]:
-        """Ports by name, at most 64. With them, `port` is 0 or the default port in a write, and the default port in a read. Needs level 3."""
+        """Ports by name, at most 64. With them, `port` is 0 or the default port in a write, and the default port in a read. Needs level 3 (see
+        common.proto).
+        """
 
     @_builtins.property
     def locality(self) -> Global___Locality:
-        """Where it runs, if that was given. Needs level 3."""
+        """Where it runs, if that was given. Needs level 3 (see common.proto)."""
 
     def __init__(
         self,

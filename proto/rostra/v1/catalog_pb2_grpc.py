@@ -264,7 +264,7 @@ class CatalogServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ListNodes(self, request, context):
-        """ListNodes returns the nodes, sorted by name.
+        """ListNodes returns the nodes, sorted by name. GET /v1/catalog/nodes does not call it: see docs/architecture.md#follow-a-request.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

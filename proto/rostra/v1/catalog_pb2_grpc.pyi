@@ -75,7 +75,7 @@ class CatalogServiceStub:
     FireEvent: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.FireEventRequest, _catalog_pb2.FireEventResponse]
     """FireEvent sends a user event to every agent in a datacenter. It requires a server, but no leader. Use EventService to receive events."""
     ListNodes: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.ListNodesRequest, _catalog_pb2.ListNodesResponse]
-    """ListNodes returns the nodes, sorted by name."""
+    """ListNodes returns the nodes, sorted by name. GET /v1/catalog/nodes does not call it: see docs/architecture.md#follow-a-request."""
     ListServices: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.ListServicesRequest, _catalog_pb2.ListServicesResponse]
     """ListServices returns the service names with all tags in use."""
     ListServiceInstances: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.ListServiceInstancesRequest, _catalog_pb2.ListServiceInstancesResponse]
@@ -140,7 +140,7 @@ class CatalogServiceAsyncStub(CatalogServiceStub):
     FireEvent: _aio.UnaryUnaryMultiCallable[_catalog_pb2.FireEventRequest, _catalog_pb2.FireEventResponse]  # type: ignore[assignment]
     """FireEvent sends a user event to every agent in a datacenter. It requires a server, but no leader. Use EventService to receive events."""
     ListNodes: _aio.UnaryUnaryMultiCallable[_catalog_pb2.ListNodesRequest, _catalog_pb2.ListNodesResponse]  # type: ignore[assignment]
-    """ListNodes returns the nodes, sorted by name."""
+    """ListNodes returns the nodes, sorted by name. GET /v1/catalog/nodes does not call it: see docs/architecture.md#follow-a-request."""
     ListServices: _aio.UnaryUnaryMultiCallable[_catalog_pb2.ListServicesRequest, _catalog_pb2.ListServicesResponse]  # type: ignore[assignment]
     """ListServices returns the service names with all tags in use."""
     ListServiceInstances: _aio.UnaryUnaryMultiCallable[_catalog_pb2.ListServiceInstancesRequest, _catalog_pb2.ListServiceInstancesResponse]  # type: ignore[assignment]
@@ -292,7 +292,7 @@ class CatalogServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _catalog_pb2.ListNodesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_catalog_pb2.ListNodesResponse, _abc.Awaitable[_catalog_pb2.ListNodesResponse]]:
-        """ListNodes returns the nodes, sorted by name."""
+        """ListNodes returns the nodes, sorted by name. GET /v1/catalog/nodes does not call it: see docs/architecture.md#follow-a-request."""
 
     @_abc_1.abstractmethod
     def ListServices(

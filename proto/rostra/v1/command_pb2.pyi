@@ -62,7 +62,9 @@ class Command(_message.Message):
     """Chosen by the client. A repeated request with the same ID gets the first result."""
     @_builtins.property
     def author(self) -> Global___Author:
-        """Who caused it; absent: unknown. The server that proposes the command sets it. From a client, it takes only the kind AGENT. Needs level 3."""
+        """Who caused it; absent: unknown. The server that proposes the command sets it. From a client, it takes only the kind AGENT. Needs level
+        3 (see common.proto).
+        """
 
     @_builtins.property
     def register(self) -> _catalog_pb2.Registration:
@@ -142,15 +144,15 @@ class Command(_message.Message):
 
     @_builtins.property
     def history(self) -> _keys_pb2.HistoryChange:
-        """Enable, disable or purge a history of keys. Needs level 4."""
+        """Enable, disable or purge a history of keys. Needs level 4 (see common.proto)."""
 
     @_builtins.property
     def set_link(self) -> Global___SetLink:
-        """Create or replace a link to another cluster. Needs level 7."""
+        """Create or replace a link to another cluster. Needs level 7 (see common.proto)."""
 
     @_builtins.property
     def remove_link(self) -> Global___RemoveLink:
-        """Remove a link to another cluster. Needs level 7."""
+        """Remove a link to another cluster. Needs level 7 (see common.proto)."""
 
     def __init__(
         self,
@@ -316,38 +318,48 @@ class RestorePart(_message.Message):
     last: _builtins.bool
     """The last part: the restore takes effect at the index of this entry."""
     has_coordinates: _builtins.bool
-    """Whether the parts have coordinates, sessions or keys. Without it, coordinates are ignored, and sessions and keys refused. Needs level 2."""
+    """Whether the parts have coordinates, sessions or keys. Without it, coordinates are ignored, and sessions and keys refused. Needs level 2
+    (see common.proto).
+    """
     needs_level_3: _builtins.bool
-    """Whether the parts have a field or a value that needs level 3."""
+    """Whether the parts have a field or a value that needs level 3 (see common.proto)."""
     keeps_indexes: _builtins.bool
-    """Whether records keep their indexes, unless this cluster has shown higher ones for them. Needs level 3."""
+    """Whether records keep their indexes, unless this cluster has shown higher ones for them. Needs level 3 (see common.proto)."""
     lock_delay_ns: _builtins.int
-    """For how long the keys in LockDelay frames cannot be locked, from this entry on. 0: such frames are refused. Needs level 3."""
+    """For how long the keys in LockDelay frames cannot be locked, from this entry on. 0: such frames are refused. Needs level 3 (see
+    common.proto).
+    """
     needs_level_4: _builtins.bool
-    """Whether the parts have a field that needs level 4."""
+    """Whether the parts have a field that needs level 4 (see common.proto)."""
     has_key_batches: _builtins.bool
-    """Whether the part may have KeyBatch frames. Without it, they are refused. Needs level 5."""
+    """Whether the part may have KeyBatch frames. Without it, they are refused. Needs level 5 (see common.proto)."""
     needs_level_5: _builtins.bool
-    """Whether the parts have a field that needs level 5."""
+    """Whether the parts have a field that needs level 5 (see common.proto)."""
     needs_level_6: _builtins.bool
-    """Whether the parts have a field that needs level 6."""
+    """Whether the parts have a field that needs level 6 (see common.proto)."""
     raises_lock_indexes: _builtins.bool
-    """Whether later holders of a lock get at least the index of this entry as their lock index. That of the last part counts. Needs level 6."""
+    """Whether later holders of a lock get at least the index of this entry as their lock index. That of the last part counts. Needs level 6
+    (see common.proto).
+    """
     lowest_index: _builtins.int
-    """The catalog skips indexes, so that this entry has at least this one. Ignored from 2^53 on. Needs level 7."""
+    """The catalog skips indexes, so that this entry has at least this one. Ignored from 2^53 on. Needs level 7 (see common.proto)."""
     keeps_virtual: _builtins.bool
-    """Whether the restore keeps the current instances of virtual nodes. Set in all parts if the file has such instances. Needs level 7."""
+    """Whether the restore keeps the current instances of virtual nodes. Set in all parts if the file has such instances. Needs level 7 (see
+    common.proto).
+    """
     copy_after_node: _builtins.str
     """With keeps_virtual: if set, the part copies the batch of current instances that follows this lowercase node name and copy_after_id."""
     copy_after_id: _builtins.str
     """A lowercase service ID; see copy_after_node."""
     @_builtins.property
     def terms(self) -> Global___RestoreTerms:
-        """Set in a cluster that admits its nodes: the restore then keeps who belongs to it. That of the last part counts. Needs level 4."""
+        """Set in a cluster that admits its nodes: the restore then keeps who belongs to it. That of the last part counts. Needs level 4 (see
+        common.proto).
+        """
 
     @_builtins.property
     def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of the clusters that this one continues from now on. Those of the last part count. Needs level 5."""
+        """The IDs of the clusters that this one continues from now on. Those of the last part count. Needs level 5 (see common.proto)."""
 
     def __init__(
         self,
@@ -409,7 +421,7 @@ class RestoreTerms(_message.Message):
 
     @_builtins.property
     def revived(self) -> _snapshot_pb2.RevivedRecords:
-        """The records that return as the file has them, by ID in lower case. Needs level 5."""
+        """The records that return as the file has them, by ID in lower case. Needs level 5 (see common.proto)."""
 
     def __init__(
         self,
@@ -620,7 +632,9 @@ class AdmitNode(_message.Message):
     replaced_index: _builtins.int
     """The modify index of the token that is replaced; 0: there must be none."""
     date_ns: _builtins.int
-    """The proposer's wall clock in Unix nanoseconds, by which the invitation must be valid; 0: the time of the entry. Needs level 4."""
+    """The proposer's wall clock in Unix nanoseconds, by which the invitation must be valid; 0: the time of the entry. Needs level 4 (see
+    common.proto).
+    """
     @_builtins.property
     def token(self) -> _acl_pb2.AclToken:
         """The token."""
@@ -643,7 +657,7 @@ Global___AdmitNode: _TypeAlias = AdmitNode  # noqa: Y015
 
 @_typing.final
 class NoteMember(_message.Message):
-    """NoteMember replaces the membership in the token of a node. Needs level 4."""
+    """NoteMember replaces the membership in the token of a node. Needs level 4 (see common.proto)."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -675,7 +689,9 @@ Global___NoteMember: _TypeAlias = NoteMember  # noqa: Y015
 
 @_typing.final
 class ClusterSecrets(_message.Message):
-    """ClusterSecrets is what the servers of a cluster that admits its nodes share. Certificates and keys are in PEM. Needs level 4."""
+    """ClusterSecrets is what the servers of a cluster that admits its nodes share. Certificates and keys are in PEM. Needs level 4 (see
+    common.proto).
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1102,7 +1118,7 @@ class StateFrame(_message.Message):
 
     @_builtins.property
     def link(self) -> Global___ClusterLink:
-        """A link to another cluster, with its secrets. Needs level 7."""
+        """A link to another cluster, with its secrets. Needs level 7 (see common.proto)."""
 
     def __init__(
         self,

@@ -131,7 +131,7 @@ class Proposal(_message.Message):
     forwarded: _builtins.bool
     """Set by a server that forwards the proposal, so that it is not forwarded again."""
     level: _builtins.int
-    """Level of the command; 0 means 1. The proposal is refused as Unsupported until every server understands this level."""
+    """Level of the command (see common.proto); 0 means 1. The proposal is refused as Unsupported until every server understands this level."""
     trace: _builtins.str
     """The followed request that this is for: its "x-request-id", then its "traceparent" and "tracestate" if it has them, each after a
     space. Only logs and spans have it. One that is empty or invalid is ignored.
@@ -526,7 +526,7 @@ class AttachOpen(_message.Message):
     window_bytes: _builtins.int
     """Most bytes of entries in flight; 0: 4 MiB."""
     command_level: _builtins.int
-    """Highest level of commands that this state machine understands."""
+    """Highest level of commands (see common.proto) that this state machine understands."""
     def __init__(
         self,
         *,
@@ -849,7 +849,7 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     state: _builtins.str
     """"leader", "follower", "candidate", "learner", or "unconfigured"."""
     command_level: _builtins.int
-    """Highest level of commands that this server understands; 0 means 1."""
+    """Highest level of commands (see common.proto) that this server understands; 0 means 1."""
     ticket_digest: _builtins.bytes
     """SHA-256 of the metadata "x-rostra-ticket" that this server sends with its calls to the node ticket_for. Empty: a server before version
     0.3, which sends none.

@@ -194,7 +194,7 @@ class ServiceQuery(_message.Message):
 
     @_builtins.property
     def written_empty(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """HTTP API names, such as "Tags", of the lists and maps that are rendered as empty instead of null. Needs level 3."""
+        """HTTP API names, such as "Tags", of the lists and maps that are rendered as empty instead of null. Needs level 3 (see common.proto)."""
 
     def __init__(
         self,
@@ -235,7 +235,7 @@ class QueryFailover(_message.Message):
 
     @_builtins.property
     def targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Instead of the two other fields: these datacenters, which were written as "Targets". Needs level 3."""
+        """Instead of the two other fields: these datacenters, which were written as "Targets". Needs level 3 (see common.proto)."""
 
     def __init__(
         self,

@@ -292,7 +292,7 @@ class VoteRequest(_message.Message):
     leadership_transfer: _builtins.bool
     """Whether the leader itself asked for this election. Then its lease does not prevent the vote."""
     command_level: _builtins.int
-    """Highest level of commands that the sender understands; 0 if it does not tell."""
+    """Highest level of commands (see common.proto) that the sender understands; 0 if it does not tell."""
     def __init__(
         self,
         *,
@@ -363,7 +363,7 @@ class AppendRequest(_message.Message):
     round: _builtins.int
     """Number of the broadcast, increasing. The response has the same number, so that the leader knows which time of sending it confirms."""
     common_level: _builtins.int
-    """Highest level of commands that every member has told the leader that it understands; 0: not known."""
+    """Highest level of commands (see common.proto) that every member has told the leader that it understands; 0: not known."""
     clock_ms: _builtins.int
     """The median of the servers' wall clocks, in Unix milliseconds; 0: not told."""
     @_builtins.property
@@ -446,7 +446,7 @@ class AppendResponse(_message.Message):
     vote_promise_ms: _builtins.int
     """Milliseconds, from the receipt of the request, in which the sender grants no vote. The leader's lease relies on it."""
     command_level: _builtins.int
-    """Highest level of commands that the sender understands; 0 means 1."""
+    """Highest level of commands (see common.proto) that the sender understands; 0 means 1."""
     grant_requested_us: _builtins.int
     """Time of this answer in microseconds of the sender's own clock, if the sender wants a read grant; otherwise 0."""
     cannot_write: _builtins.bool
@@ -633,7 +633,7 @@ class Configuration(_message.Message):
     cluster_id: _builtins.str
     """Cluster ID."""
     level: _builtins.int
-    """The cluster level: the highest level of commands that the log may hold from here on; 0 means 1. It never falls."""
+    """The cluster level: the highest level of commands (see common.proto) that the log may hold from here on; 0 means 1. It never falls."""
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___RaftMember]:
         """In order of node ID, then store ID."""
@@ -878,7 +878,7 @@ class PromiseBootstrapRequest(_message.Message):
     expect: _builtins.int
     """Number of servers that every server expects."""
     first_index: _builtins.int
-    """Index at which the log begins, as a part of the promise; 0 means 1. A higher one needs level 6 on every server."""
+    """Index at which the log begins, as a part of the promise; 0 means 1. A higher one needs level 6 (see common.proto) on every server."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """The caller's Hello."""
@@ -955,7 +955,7 @@ class CommitBootstrapRequest(_message.Message):
     CONFIGURATION_FIELD_NUMBER: _builtins.int
     COMMON_LEVEL_FIELD_NUMBER: _builtins.int
     common_level: _builtins.int
-    """Highest level of commands that every server in it understands; 0: not known."""
+    """Highest level of commands (see common.proto) that every server in it understands; 0: not known."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """The caller's Hello."""

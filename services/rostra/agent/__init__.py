@@ -1,19 +1,18 @@
 """The agent process: selects, builds and connects the roles, runs them, and leaves the cluster.
 
-``main``         reads the configuration, runs the process, returns the exit code; with ``banner``, the text at start
+``main``         the life of a process: load, identify, build, run, stop; with ``banner``, the text at start
 ``config``       the settings of the process; a role gets settings of its own
 ``tls``          certificates for channels and listeners
 ``signals``      handlers of SIGINT, SIGTERM, SIGHUP, SIGUSR1 and SIGUSR2
-``file_watch``   reloads when a file changes
+``reloading``    passes changed settings to their readers; ``file_watch`` reloads when a file changes
 ``syslog``       sends the log to syslog
 ``folder``       the data folder: locks and the node ID
 ``shared_ports`` lets several gateways, or DNS services, serve the same ports
 ``admission``    ``-init`` and ``-invite``: how a node gets its certificate, gossip key and token, and renews the certificate
 ``consul``       takes over the data folder of a Consul agent, and gives it back
 ``wiring``       channels between the roles: in this process or to an address
-``compose``      builds the roles from the settings
-``doors``        builds the gRPC listeners
-``assembly``     the objects that the builders share
+``compose``      the entry point of each service; ``context`` is what these builders take and return
+``doors``        builds the internal gRPC listeners
 ``upstream``     how this process finds and asks servers
 ``replica``      DNS and the gateway without a node
 ``watch_gateway`` the HTTP API for watches, if the gateway role is in another process

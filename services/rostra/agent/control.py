@@ -11,16 +11,17 @@ import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
-from rostra.agent.config import Settings
-from rostra.agent.config.settings import AclTokens
+from grpc import aio
+
+from rostra.agent.config.effective import described
+from rostra.agent.context import ProcessContext
 from rostra.agent.departure import Consensus, hand_over, pass_on_vote, try_to_leave_raft
 from rostra.agent.host import host_facts
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import LAST_ANSWER_S
-from rostra.agent.process import Role
+from rostra.agent.node.roster import tcp_address
 from rostra.common.access.operations import GossipOperation
 from rostra.common.disk_threads import on_disk
-from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.system import MAXRSS_UNIT_BYTES
@@ -35,82 +36,35 @@ LEAVE_LIMIT_S: Final = 30.0
 
 
 class Control:
-    """The node as AgentService sees it. ``end`` stops this process; ``reload`` reads its configuration again."""
+    """The node as AgentService sees it. ``authorize`` checks the permission for an operation on the whole cluster."""
 
-    node: Node
-    """Reaches the other processes. The composition sets it."""
+    version = VERSION
 
     def __init__(
-        self,
-        identity: Identity,
-        gossip: GossipClient,
-        *,
-        config_json: Callable[[], str],
-        reload: Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]],
-        end: Callable[[], None],
-        drain_s: float,
-        consensus: Consensus | None = None,
-        folder: str = "/",
-        is_joining_dev: bool = False,
+        self, process: ProcessContext, gossip: GossipClient, node: Node, authorize: Callable[[GossipOperation, str], Awaitable[None]] | None
     ) -> None:
-        """``consensus`` is None if this node is not a server or cannot reach consensus. ``host_json`` reports the disk of ``folder``."""
-        self._folder = folder
-        self._is_joining_dev = is_joining_dev
-        self.identity = identity
-        self.version = VERSION
-        self.config_json = config_json
-        self.reload_here = reload
-        self.end = end
-        self.reload_local: Callable[[Settings], Awaitable[None]] | None = None
-        """Applies new definitions to the local role; None if it is in another process. Raises if a definition is invalid."""
-        self.prepare_dns: Callable[[Settings], Callable[[], None]] | None = None
-        """Checks new settings of the dns role and returns a function that applies them; None if the role is in another process. Raises if
-        a setting is invalid."""
-        self.reload_gateway: Callable[[Settings], None] | None = None
-        """Applies new limits to the gateway role; None if it is in another process. Never raises: the limits are already checked."""
-        self.reload_rates: Callable[[Settings], None] = lambda settings: None
-        """Applies new limits of rates, and that of values at a catalog. Never raises."""
-        self.reload_telemetry: Callable[[Settings], None] = lambda settings: None
-        """Applies a new filter of the metrics that are sent. Never raises."""
-        self.prepare_tokens: Callable[[AclTokens], Callable[[], None]] | None = None
-        """Reads the stored tokens of the agent and returns a function that applies them and the configured ones; None: access control is
-        off. Raises if the file is damaged."""
-        self.reloaded: Callable[[], None] | None = None
-        """Called after the effective configuration has changed."""
-        self.authorize: Callable[[GossipOperation, str], Awaitable[None]] | None = None
-        """Asks the catalog before an operation on the whole cluster; None in a process without views."""
-        self.drain: Callable[[], Awaitable[None]] | None = None
-        """Makes a replica unready, and waits until balancers have noticed; None in any other process."""
-        self.is_in_service: Callable[[], bool] = lambda: not self.is_leaving
-        """Whether clients should use this process. If not, every public gRPC service reports ``NOT_SERVING``."""
-        self.sign_off: Callable[[], Awaitable[None]] | None = None
-        """Called after a clean stop, to remove the record of a replica. Never raises."""
-        self.find_consensus: Callable[[], Awaitable[Consensus | None]] | None = None
-        """Lets a gateway take its server out of Raft. Only ``leave`` uses it, because a gateway's stop must not move the leadership."""
-        self.roles: Sequence[Role] = ()
+        self.identity = process.identity
+        self.node = node
+        self._process = process
         self._gossip = gossip
-        self._drain_s = drain_s
-        self._consensus = consensus
+        self._authorize = authorize
+        has_consensus = process.identity.server and process.wiring.reaches("consensus")
+        self._consensus = _consensus_at(process.wiring.channel("consensus")) if has_consensus else None
         self._leaving: asyncio.Task[None] | None = None
         self._ending: asyncio.Task[None] | None = None
 
+    def config_json(self) -> str:
+        return described(self._process.reloader.loaded)
+
     async def reload(self) -> tuple[Sequence[str], Sequence[str]]:
-        """This process comes first: if it refuses the files, nothing changes anywhere."""
-        return await self.node.reload_others(*await self.reload_here())
+        """Reloads all processes of the node. If this one refuses the files, nothing changes anywhere."""
+        return await self.node.reload_others(*await self._process.reloader.reload())
 
     async def set_token(self, slot: str, secret: str) -> None:
         await self.node.set_token(slot, secret)
 
     def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[StreamLogsResponse], None]:
         return self.node.logs(level, as_json=as_json)
-
-    def stats_here(self) -> dict[str, dict[str, str]]:
-        """Returns the numbers of the roles in this process."""
-        groups: dict[str, dict[str, str]] = {}
-        for role in self.roles:
-            for group, numbers in role.stats().items():
-                groups.setdefault(group, {}).update(numbers)
-        return groups
 
     async def stats(self) -> Mapping[str, Mapping[str, str]]:
         """Returns the numbers of all roles of the node. Gossip is also asked by itself, because it may be of an older version."""
@@ -124,7 +78,7 @@ class Control:
             },
             "consul": {"server": str(self.identity.server).lower()},
         }
-        for group, own in self.stats_here().items():
+        for group, own in self.node.own.stats().items():
             groups.setdefault(group, {}).update(own)
         await self.node.add_stats(groups)
         try:
@@ -137,14 +91,14 @@ class Control:
         return groups
 
     async def host_json(self) -> str:
-        return json.dumps(await on_disk(host_facts, self._folder))
+        return json.dumps(await on_disk(host_facts, self._process.settings.server.data_dir or "/"))
 
     async def join(self, addresses: Sequence[str], *, wan: bool) -> int:
         return await self._gossip.join(addresses, "wan" if wan else "lan")
 
     async def force_leave(self, name: str, *, prune: bool, wan: bool) -> None:
-        if self.authorize is not None:
-            await self.authorize(GossipOperation.FORCE_LEAVE, name)
+        if self._authorize is not None:
+            await self._authorize(GossipOperation.FORCE_LEAVE, name)
         await self._gossip.force_leave(name, prune, "wan" if wan else "lan")
 
     @property
@@ -166,10 +120,10 @@ class Control:
                 await self._pass_on_vote(self._consensus)
                 await hand_over(self._consensus)
         finally:
-            self.end()
+            self._process.stop()
 
     async def _pass_on_vote(self, consensus: Consensus) -> None:
-        if self._is_joining_dev and not await self._is_alone():
+        if self._process.settings.is_joining_dev and not await self._is_alone():
             await pass_on_vote(consensus, self.identity.id)
 
     async def _is_alone(self) -> bool:
@@ -186,10 +140,10 @@ class Control:
         try:
             alone = await self._is_alone()
             if self.identity.server and not alone:
-                stay_s = self._drain_s
+                stay_s = self._process.settings.server.leave_drain_time_s
             consensus = self._consensus
-            if consensus is None and is_for_all and self.identity.server and self.find_consensus is not None:
-                consensus = await self.find_consensus()
+            if consensus is None and is_for_all and self.identity.server:
+                consensus = await self._find_consensus()
             if consensus is not None and not alone:
                 await self._pass_on_vote(consensus)
                 await try_to_leave_raft(consensus, self.identity.id)
@@ -203,13 +157,23 @@ class Control:
         finally:  # the process must end even if the cluster could not be left properly
             self._ending = asyncio.create_task(self._end_after(stay_s, is_for_all), name="end")
 
+    async def _find_consensus(self) -> Consensus | None:
+        """Finds consensus without ``-consensus``. ``stop`` does not use this, because stopping a gateway must not move the leadership."""
+        path, wiring = self._process.path, self._process.wiring
+        if path is not None and await on_disk((path / "consensus.sock").is_socket):
+            return _consensus_at(wiring.socket(path / "consensus.sock"))
+        for other in self.node.listed():
+            if "consensus" in other.roles and (address := tcp_address(other)):
+                return _consensus_at(wiring.channel_at("consensus", address))
+        return None
+
     async def _end_after(self, stay_s: float, is_for_all: bool) -> None:
         try:
             await asyncio.sleep(stay_s)
             if is_for_all:
                 await self.node.order(ProcessOrder(stop=True))
         finally:
-            self.end()
+            self._process.stop()
 
     async def _leave_gossip(self) -> None:
         try:
@@ -218,3 +182,9 @@ class Control:
             log.info("left the gossip pools", extra={"node": self.identity.name})
         except (RostraError, TimeoutError) as error:
             log.warning("the gossip pools were not notified; other members will see this node fail", extra={"reason": error})
+
+
+def _consensus_at(channel: aio.Channel) -> Consensus:
+    from rostra.common.role_clients.consensus import ConsensusClient  # client agents do not load it
+
+    return ConsensusClient(channel)

@@ -20,8 +20,6 @@ from rostra.errors import RostraError
 log = logging.getLogger("rostra.agent")
 
 STOP_LIMIT_S: Final = 5.0
-CLIENT_FACING: Final = frozenset({"gateway", "dns", "gRPC port", "watches"})
-"""Parts that answer clients, or are one. They stop first, because their last work still needs the others, including the server port."""
 EXIT_OK: Final = 0
 EXIT_FAILED: Final = 1
 
@@ -63,9 +61,11 @@ class Door(Protocol):
 
 
 class Process:
-    """Runs ``roles``, given in order of start, and the ``doors`` in front of them."""
+    """Runs ``roles``, given in order of start, and the ``doors`` in front of them. Those in ``client_facing`` stop first, because
+    their last requests still need the others, including the server port."""
 
-    def __init__(self, roles: Sequence[Role], doors: Sequence[Door]) -> None:
+    def __init__(self, roles: Sequence[Role], doors: Sequence[Door], client_facing: Sequence[Door] = ()) -> None:
+        self._client_facing = client_facing
         self._roles = roles
         self._doors = doors
         self._started: list[Role | Door] = []
@@ -115,7 +115,7 @@ class Process:
     async def _stop(self) -> None:
         """Stops the parts that face clients, then the others, each group in reverse order of start. Each part has ended before the next one
         stops, so that no part loses another one that it still needs."""
-        facing = [part for part in self._started if getattr(part, "name", "") in CLIENT_FACING]
+        facing = [part for part in self._started if part in self._client_facing]
         for part in (*reversed(facing), *(part for part in reversed(self._started) if part not in facing)):
             if (task := self._tasks.get(part)) is not None:
                 await _end(task)

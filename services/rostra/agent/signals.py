@@ -1,7 +1,7 @@
 """Signal handlers of an agent process, from its start to its end.
 
 The import of the agent and the configuration take half a second or more. In this time, the default action of SIGHUP would end the process.
-So the process calls ``hold_signals`` first, and this module imports almost nothing. ``on_signals`` replaces these handlers when there is
+So the process calls ``hold_signals`` first, and this module imports almost nothing. ``SignalHandlers`` takes over when there is
 something to stop or to reload. ``ignore_signals`` follows when only the interpreter has to end.
 
 While programs may be started, all handlers are functions, not SIG_IGN, because a program would inherit SIG_IGN.
@@ -11,61 +11,88 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import asyncio
 
+    from rostra.agent.compose.composition import Composition
+    from rostra.agent.context import ProcessContext
+    from rostra.agent.supervision import Manager
+
 _early_hangups: list[int] = []
 
 
 def hold_signals() -> None:
-    """Sets the handlers until ``on_signals``. SIGINT, SIGTERM and SIGUSR2 end the process with code 0, because it has not done anything
-    yet. SIGHUP is remembered for ``on_signals``. SIGUSR1 does nothing."""
+    """Sets the handlers for startup. SIGINT, SIGTERM and SIGUSR2 end the process with code 0, because it has not done anything
+    yet. SIGHUP is remembered for ``SignalHandlers``. SIGUSR1 does nothing."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR2):
         signal.signal(number, lambda *_: os._exit(0))
     signal.signal(signal.SIGHUP, lambda number, _: _early_hangups.append(number))
     signal.signal(signal.SIGUSR1, _do_nothing)
 
 
-def on_signals(
-    interrupt: Callable[[], Awaitable[None]],
-    terminate: Callable[[], Awaitable[None]],
-    restart: Callable[[], Awaitable[None]],
-    hangup: Callable[[], None],
-    report: Callable[[], None],
-    owner: set[asyncio.Future[None]],
-) -> None:
-    """Sets the handlers of a running agent. The first SIGINT, SIGTERM or SIGUSR2 starts ``interrupt``, ``terminate`` or ``restart`` as
-    a task in ``owner``; the second one ends the process at once. SIGHUP calls ``hangup``; a SIGHUP that came earlier calls it now.
-    SIGUSR1 calls ``report``."""
-    import asyncio
-    import logging
+class SignalHandlers:
+    """Handles the signals of a running process (docs/reference/machines.md#start-stop-reload). ``is_agent`` is false for ``rostra ROLE``,
+    which never takes its node out of the cluster at Ctrl-C."""
 
-    from rostra.common.telemetry.log_queue import QUEUE
+    def __init__(self, process: ProcessContext, built: Composition, manager: Manager, *, is_agent: bool) -> None:
+        self.is_stopping = False
+        self._process = process
+        self._built = built
+        self._manager = manager
+        self._is_agent = is_agent
+        self._tasks: set[asyncio.Task[None]] = set()
 
-    log = logging.getLogger("rostra.agent")
-    loop = asyncio.get_running_loop()
-    seen: list[str] = []
+    def install(self) -> None:
+        """Replaces the handlers of ``hold_signals``, and reloads if SIGHUP has arrived since then."""
+        import asyncio
 
-    def first(name: str, act: Callable[[], Awaitable[None]]) -> None:
-        if seen:
+        from rostra.common.telemetry.report import log_metrics
+
+        loop = self._loop = asyncio.get_running_loop()
+        for number, name in ((signal.SIGINT, "interrupt"), (signal.SIGTERM, "terminated"), (signal.SIGUSR2, "restart")):
+            loop.add_signal_handler(number, self._begin_stop, number, name)
+        loop.add_signal_handler(signal.SIGHUP, self._reload)
+        loop.add_signal_handler(signal.SIGUSR1, log_metrics)
+        if _early_hangups:
+            _early_hangups.clear()
+            self._reload()
+
+    def _reload(self) -> None:
+        self._tasks.add(self._loop.create_task(self._process.reloader.reload_after(self._built.control.node.own.started)))
+
+    def _begin_stop(self, number: int, name: str) -> None:
+        import logging
+
+        from rostra.common.telemetry.log_queue import QUEUE
+
+        log = logging.getLogger("rostra.agent")
+        if self.is_stopping:
             log.warning("second signal: ending at once")
             QUEUE.flush(within_s=0.2)
             os._exit(1)
-        seen.append(name)
+        self.is_stopping = True
         log.info("caught signal", extra={"signal": name})
-        owner.add(asyncio.ensure_future(act()))
+        self._manager.stopping()
+        self._tasks.add(self._loop.create_task(self._stop(number)))
 
-    loop.add_signal_handler(signal.SIGINT, first, "interrupt", interrupt)
-    loop.add_signal_handler(signal.SIGTERM, first, "terminated", terminate)
-    loop.add_signal_handler(signal.SIGUSR2, first, "restart", restart)
-    loop.add_signal_handler(signal.SIGHUP, hangup)
-    loop.add_signal_handler(signal.SIGUSR1, report)
-    if _early_hangups:
-        _early_hangups.clear()
-        hangup()
+    async def _stop(self, number: int) -> None:
+        control, drain = self._built.control, self._built.drain
+        if drain is not None and number != signal.SIGINT:
+            await drain()
+        await (control.leave(is_for_all=False) if drain is None and await self._should_leave(number) else control.stop())
+
+    async def _should_leave(self, number: int) -> bool:
+        join, kubernetes = self._process.settings.join, self._process.settings.kubernetes
+        if number != signal.SIGTERM:
+            return number == signal.SIGINT and self._is_agent and not join.skip_leave_on_interrupt
+        if (leaves := self._is_agent and join.leave_on_terminate) or not kubernetes.stateful_set:
+            return leaves
+        from rostra.common.kubernetes.stateful_set import is_scaled_away
+
+        # Each process of the pod checks this, so that all services run until the server has left Raft.
+        return await is_scaled_away(kubernetes.kubeconfig, kubernetes.stateful_set, self._process.identity.name)
 
 
 def ignore_signals() -> None:

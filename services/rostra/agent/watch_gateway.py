@@ -30,7 +30,7 @@ class WatchGateway(Part):
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         with first_use("the HTTP API"):
             if self._gateway is None:
-                await asyncio.to_thread(importlib.import_module, "rostra.gateway.role")
+                await asyncio.to_thread(importlib.import_module, "rostra.agent.compose.gateway")
             self._gateway = self._gateway or self._build()
         self._built.set()
         return await self._gateway.connect()

@@ -29,8 +29,6 @@ class Wiring:
         self.certificates = certificates
         self.connector = SecureConnector(certificates, CertificateNames.of(settings.identity.datacenter, settings.dns.domain))
         self.in_process = InProcessChannel(self.handlers)
-        self.stand_ins: dict[str, StandIn] = {}
-        """By role, what serves the calls on its ``held`` channel while it is not deployed."""
         self._settings = settings
         self._held: dict[str, HeldChannel] = {}
         self._addressed: dict[str, AddressedChannel] = {}
@@ -84,12 +82,16 @@ class Wiring:
             self._addressed[role] = AddressedChannel(self.unaddressed(role))
         return self._addressed[role]
 
-    def held(self, role: str) -> aio.Channel:
-        """As ``channel``, for the requests of clients: they wait for a role in another process while that is replaced."""
-        if (channel := self.channel(role)) is self.in_process and role not in self.stand_ins:
+    def held(self, role: str, stand_in: StandIn | None = None) -> aio.Channel:
+        """As ``channel``, for the requests of clients: they wait for a role in another process while that is replaced.
+        ``stand_in`` serves them while the role is not deployed."""
+        channel, hold_s = self.channel(role), self._settings.server.rpc_hold_timeout_s
+        if stand_in is not None:
+            return cast("aio.Channel", HeldChannel(channel, role, hold_s, stand_in))
+        if channel is self.in_process:
             return channel
         if role not in self._held:
-            self._held[role] = HeldChannel(channel, role, self._settings.server.rpc_hold_timeout_s, self.stand_ins.get(role))
+            self._held[role] = HeldChannel(channel, role, hold_s)
         return cast("aio.Channel", self._held[role])
 
     def catalogs(self) -> Upstreams:

@@ -1,4 +1,5 @@
 """The catalog role: nodes, services, checks, sessions, keys and access control. It is the state machine of the replicated log.
+Its entry point is ``rostra.agent.compose.catalog``.
 
 Data flows one way::
 

@@ -18,6 +18,7 @@ Packages, each of which imports only those above it:
 
 Single modules:
 
+``dns_config``      the DNS settings, for the configuration and the DNS service
 ``listening``       binds sockets; ``accepting`` limits their connections
 ``sending``         detects a client that has stopped reading
 ``aws``             the region of AWS

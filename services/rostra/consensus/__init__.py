@@ -1,4 +1,5 @@
 """The consensus role: a replicated log of opaque commands.
+Its entry point is ``rostra.agent.compose.consensus``.
 
 This package does not know what a command means, and no other package may depend on the engine. Each folder imports only those above it:
 

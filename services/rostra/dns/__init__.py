@@ -1,4 +1,5 @@
 """The DNS role: answers names of nodes and services from the views of the catalog.
+Its entry point is ``rostra.agent.compose.dns``.
 
 In the order of the data, from a question to its response:
 

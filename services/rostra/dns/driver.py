@@ -97,7 +97,7 @@ class Driver:
     def _listen(self, address: str) -> None:
         settings = self._responder.settings
         try:
-            udp, tcp = bind_both(address, settings.port, reuse_port=settings.reuse_port, ports=self._ports)
+            udp, tcp = bind_both(address, settings.port, reuse_port=settings.shares_port, ports=self._ports)
         except AddressTaken as error:
             if not settings.is_port_optional:
                 raise
@@ -106,7 +106,7 @@ class Driver:
         self._unserved += [(udp, None), (tcp, None)]
         self.endpoints += ((address, udp.getsockname()[1]),)
         if settings.tls is not None:
-            secure = self._ports.port("DNS over TLS port", address, settings.tls_port, socket.SOCK_STREAM, reuse_port=settings.reuse_port)
+            secure = self._ports.port("DNS over TLS port", address, settings.tls_port, socket.SOCK_STREAM, reuse_port=settings.shares_port)
             self.tls_endpoints += ((address, secure.getsockname()[1]),)
             self._unserved.append((secure, settings.tls))
         if address == ALL_IPV4:
@@ -120,7 +120,7 @@ class Driver:
         if settings.tls is not None:
             wanted.append(("DNS over TLS port", self.tls_endpoints[-1][1], socket.SOCK_STREAM, settings.tls))
         for door, number, kind, tls in wanted:
-            if opened := self._ports.implied_port(door, settings.addresses, number, kind, reuse_port=settings.reuse_port):
+            if opened := self._ports.implied_port(door, settings.addresses, number, kind, reuse_port=settings.shares_port):
                 self._unserved.append((opened, tls))
 
     def _listen_on_path(self, path: str) -> None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from rostra.common.dns_config import TEN_YEARS_S
 from rostra.common.model.consistency import Contact
-from rostra.dns.core.settings import TEN_YEARS_S, DnsSettings
+from rostra.dns.core.settings import DnsSettings
 from rostra.views.reader import Reader
 
 EPOCH_S: Final = 1.0

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import random
 import socket
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from typing import Any, Final, TypeAlias
 
 import dns.asyncbackend
@@ -49,6 +49,7 @@ class Recursor:
         self._settings = settings
         self._source = source
         self._servers = [parse_server(server) for server in settings.recursors]
+        self._networks = [ip_network(network) for network in settings.allow_recursion]
         self._allowed: dict[str, bool] = {}
         self._without_edns: dict[Server, float] = {}
         """Servers that answer only without EDNS, and until when no question with EDNS is tried."""
@@ -61,7 +62,7 @@ class Recursor:
                 self._allowed.clear()
             address = ip_address(client.partition("%")[0])
             mapped = getattr(address, "ipv4_mapped", None) or address
-            allowed = self._allowed[client] = any(mapped in network for network in self._settings.allow_recursion)
+            allowed = self._allowed[client] = any(mapped in network for network in self._networks)
         return allowed
 
     async def complete(self, outside: OutsideName, shares: Shares) -> Answer:

@@ -113,10 +113,6 @@ class DnsRole:
     async def stop(self) -> None:
         await self._driver.stop()
 
-    def reload(self, settings: DnsSettings) -> None:
-        """Applies new settings, except addresses, port and connection limits, which need a restart. Raises ``ConfigError``."""
-        self.prepare(settings)()
-
     def prepare(self, settings: DnsSettings) -> Callable[[], None]:
         """Checks new settings and returns a function that applies them. Raises ``ConfigError``. Changes nothing itself."""
         core, recursion = self._core(settings), make_recursion(settings, self._source)

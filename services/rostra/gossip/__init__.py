@@ -1,4 +1,5 @@
 """The gossip role: cluster membership and failure detection (SWIM, Lifeguard), in the wire format of memberlist and Serf.
+Its entry point is ``rostra.agent.compose.gossip``.
 
 The protocol, without clock and sockets:
 

@@ -1,4 +1,5 @@
 """The local role: this node's services and checks. It stores them and syncs them to the catalog (anti-entropy), as Consul's agent does.
+Its entry point is ``rostra.agent.compose.local``.
 
 ``role``           the role as one object: builds and runs the parts below
 ``servicer``       AgentService: converts between proto and domain types; ``control_servicer`` has the methods that need no local state

@@ -15,10 +15,10 @@ from prometheus_client import Gauge
 from rostra.common.agent_api.rules import is_script
 from rostra.common.client_tls import OwnTls
 from rostra.common.late_writes import LateWrites
-from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.model.refused_entry import RefusedEntry
-from rostra.common.model.topics import SEPARATOR
+from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
 from rostra.errors import NotFound, RostraError
 from rostra.local.changes import Change, Changes
@@ -154,6 +154,11 @@ class LocalDriver:
         """Removes what is left of this source from before the start, here and in the catalog. Raises as ``change`` does."""
         await self._changes.make(lambda state, now: state.stop_awaiting(source))
         self._push.compare_soon()
+
+    def update_node(self, node: Node) -> None:
+        """Replaces the node's record, and sends it to the catalog. Its name and ID must stay the same."""
+        self.state.node = node
+        self._push.note((NODE_ENTRY_KEY,))
 
     def rights_changed(self) -> None:
         """Sends what the catalog has refused again. Call it when tokens or their rights have changed."""

@@ -137,6 +137,9 @@ class LocalRole:
         for feed in self._feeds:
             feed.files_changed()
 
+    def update_node(self, node: Node) -> None:
+        self._driver.update_node(node)
+
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._driver.run(), name="local: driver")

@@ -22,10 +22,9 @@ from importlib import import_module
 from typing import Any, Final, NoReturn
 
 MODULES: Final = (
-    "agent.compose.answering", "agent.compose.catalog", "agent.compose.composition", "agent.compose.dns", "agent.compose.gateway",
-    "agent.compose.pools", "agent.control", "agent.doors.public_door", "agent.main", "catalog.role", "cli.entry", "cli.main",
-    "consensus.raft.role", "dns.role", "gateway.role", "gossip.role", "local.role", "xds.servicer",
-    "agent.doors.operators_servicer", "agent.node.metrics_port", "common.rpc.refused_peers",
+    "agent.main", *(f"agent.compose.{name}" for name in ("catalog", "consensus", "dns", "gateway", "gossip", "local")),
+    "cli.entry", "cli.main", "consensus.raft.role", "gateway.grpc_port.port", "xds.servicer",
+    "agent.doors.operators_servicer", "agent.doors.rights", "agent.node.metrics_port", "agent.tls.peer_names",
 )  # fmt: skip
 """Those that an agent imports when it starts its roles."""
 REQUEST_MAX: Final = 1 << 17

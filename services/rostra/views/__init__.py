@@ -17,12 +17,11 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``agreement``         whether access control is on, by the word of the catalog; refuses a catalog that lacks it
 ``hub``               what the roles use, through the interfaces in ``reader``; with its ``limits`` and ``metrics``
 ``link_hub``          the hub of a linked cluster, whose rights depend on the token in this one
-``call_reader``       reads and waits for one gRPC call, with the permissions of its token
-``keys``              gRPC watches of keys
+``key_progress``      when a gRPC watch of keys sends a progress message
 ``instances``         the instances of a service as gRPC responses, for watches and for stale or blocking reads
 ``write_driver``      the asyncio shell of the Write stream; ``writes`` are the pending ones
 ``servers``           all other requests to the servers: which one is asked, how long a request is held, and whether it is repeated
 
 All modules are pure except ``hub``, ``servers``, the three drivers, ``connection``, ``token_watch``, ``callers``, ``waiting_readers``,
-``questions``, ``link_hub``, ``call_reader``, ``keys``, ``instances`` and ``applied_index``.
+``questions``, ``link_hub``, ``key_progress``, ``instances`` and ``applied_index``.
 """

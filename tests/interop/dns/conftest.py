@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from rostra.dns.core.settings import Compatibility
+from rostra.common.dns_config import Compatibility
 from tests.support.consul import running_consul
 from tests.support.waiting import eventually
 

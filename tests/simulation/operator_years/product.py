@@ -13,25 +13,15 @@ import rostra.agent.admission.forwarded
 import rostra.agent.admission.renewal
 import rostra.agent.compose.admission
 import rostra.catalog.backup.schedule
+from rostra.agent import compose as builders
 from rostra.agent.admission.entry import enter
 from rostra.agent.admission.newcomer import LateAdmission
-from rostra.agent.admission.port import AdmissionPort
-from rostra.agent.assembly import Assembly
-from rostra.agent.compose import answering, composition
-from rostra.agent.compose.catalog import build_catalog
 from rostra.agent.compose.first_index import first_index_of
-from rostra.agent.compose.pools import pool_configs
+from rostra.agent.compose.gossip import pool_configs
 from rostra.agent.config import load
 from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
-from rostra.agent.control import Control
 from rostra.agent.folder import DataFolder
-from rostra.agent.node.node import Node
-from rostra.agent.node.own import OwnProcess
-from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.contexts import show
-from rostra.agent.tokens import AgentTokens
-from rostra.agent.wiring import Wiring
-from rostra.catalog.role import CatalogRole
 from rostra.cli.http_api import Api
 from rostra.cli.http_wire import Connection
 from rostra.common.backup.reader import SnapshotReader
@@ -41,7 +31,6 @@ from rostra.common.model.access import Token
 from rostra.common.model.identity import Identity
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.sessions import Session
-from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.rpc.caller import acting_for
@@ -49,6 +38,7 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.v1.agent_pb2_grpc import add_AgentServiceServicer_to_server
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
+from tests.support.builders import context_for, control_for
 
 from .clock import VirtualDatetime
 from .gossip_servicer import Gossip
@@ -87,7 +77,7 @@ class Agent:
         machine = self.machine
         host = Machine(machine.name, (InterfaceAddress("eth0", machine.address, 16),), "eth0")
         await enter(load(machine.arguments, {}, machine=host))
-        parts = self._build(load(machine.arguments, {}, machine=host).settings)
+        parts = self._build(load(machine.arguments, {}, machine=host))
         for part in parts:
             await part.start()
         self.is_started = True
@@ -96,46 +86,46 @@ class Agent:
             for part in (*parts, self._local):
                 tasks.create_task(part.run())
 
-    def _build(self, settings):
+    def _build(self, loaded):
+        settings = loaded.settings
         folder, address = DataFolder(Path(settings.server.data_dir), ()), self.machine.address
         identity = self.identity = Identity(self.machine.name, folder.node_id(), "dc1", address, address, settings.server.enabled)
-        wiring = Wiring(settings, ProcessCertificates(settings.tls))
-        wiring.connect_elsewhere = lambda address, datacenter: self.machine.channel_to(address.partition(":")[0])
-        control = Control(identity, GossipClient(wiring.in_process), config_json=str, reload=None, end=None, drain_s=0)
-        assembly = self._assembly = Assembly(settings, identity, wiring, control, folder, tokens=AgentTokens(settings.acl, folder.path))
-        own = OwnProcess(settings, "", control, assembly.tokens)
-        control.node = Node(own, lambda: [own.describe()], None)
-        self.handlers, self.token = wiring.handlers, assembly.tokens.for_agent
+        process = self._process = context_for(loaded, identity, folder)
+        process.wiring.connect_elsewhere = lambda address, datacenter: self.machine.channel_to(address.partition(":")[0])
+        self._control, self._catalog = control_for(process), None
+        self.handlers, self.token = process.wiring.handlers, process.tokens.for_agent
         self.gossip = Gossip(self.machine, dict(pool_configs(settings, identity, None)[0].tags), settings.join.retry_join)
         self.handlers.add(add_GossipServiceServicer_to_server, self.gossip)
         self._local = Local(self)
         self.handlers.add(add_AgentServiceServicer_to_server, self._local)
-        composition._build_renewal(assembly)
+        parts = [builders.node.build_renewal(process, process.gossip(), self._control.node).role]
         if identity.server:
             (folder.path / "consensus").mkdir(exist_ok=True)
             self.raft = Raft(self.machine, identity, settings.server.voters_expected, partial(first_index_of, settings))
             self.handlers.add(add_ConsensusServiceServicer_to_server, self.raft)
             if (first := settings.admission.first_tokens) is not None and first.server_invitation:
-                assembly.parts.append(LateAdmission(settings, lambda: self.raft.store.log is not None))
-            build_catalog(assembly)
-            self.catalog = next(each for each in assembly.parts if isinstance(each, CatalogRole))
-            self.answer = next(each for each in assembly.parts if isinstance(each, AdmissionPort))._answer
-        return [each for each in assembly.parts if not isinstance(each, AdmissionPort)]
+                parts.append(LateAdmission(settings, lambda: self.raft.store.log is not None))
+            self._catalog = builders.catalog.build(process, process.gossip(), None)
+            self.handlers.merge(self._catalog.handlers)
+            self.catalog, port = self._catalog.parts
+            self.answer = port._answer
+            parts.append(self.catalog)
+        return parts
 
     def gateway(self):
         """It is built at the first use, which spares most servers its cost."""
         if self._gateway is None:
-            known = len(self._assembly.parts)
-            answering._build_views(self._assembly)
-            self._gateway = answering._gateway_role(self._assembly)
-            for part in self._assembly.parts[known:]:
+            process, catalog = self._process, self._catalog
+            views = builders.views.build(process, process.gossip(), catalog)
+            self._gateway = builders.gateway.build_http(process, views, self._control, None, catalog, process.wiring.in_process)
+            for part in views.parts:
                 self.machine.spawn(part.run())
         return self._gateway
 
     @property
     def material(self):
         """The certificate, the key and the CAs that the process has loaded."""
-        return self._assembly.wiring.certificates.internal_rpc.material
+        return self._process.wiring.certificates.internal_rpc.material
 
     @property
     def state(self):

@@ -9,13 +9,13 @@ from rostra.agent.doors.rights import NOTE, DoorRights
 
 
 async def test_a_failed_write_is_repeated_at_the_next_poll(tmp_path: Path) -> None:
-    assembly = Mock(path=tmp_path, is_catalog_closed=lambda: False)
-    assembly.settings.acl.enabled = False
-    assembly.wiring.is_here = lambda role: role == "consensus"
-    rights = DoorRights(assembly)
+    process = Mock(path=tmp_path)
+    process.settings.acl.enabled = False
+    process.wiring.is_here = lambda role: role == "consensus"
+    rights = DoorRights(process)
     (tmp_path / f"{NOTE}.new").mkdir(parents=True)
     await rights._switch(is_on=True)
     assert rights.is_on
     (tmp_path / f"{NOTE}.new").rmdir()
     await rights._switch(is_on=True)
-    assert DoorRights(assembly).is_on
+    assert DoorRights(process).is_on

@@ -14,6 +14,7 @@ from rostra.agent.node.node import Node
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import Configuration, ConsensusStatus, Leadership, RaftMember
 from rostra.errors import NotReady, RostraError, Timeout
+from tests.support.builders import context_for
 
 OWN = RaftMember("id-1", "store-1", "n1", "127.0.0.1:8300", True)
 OTHER = RaftMember("id-2", "store-2", "n2", "127.0.0.2:8300", True)
@@ -95,8 +96,9 @@ async def test_who_is_told_to_go_ends_whatever_goes_wrong(how: str) -> None:
     ended = asyncio.Event()
     no_gossip: Any = None
     identity = Identity("n1", OWN.node_id, "dc1", server=True)
-    control = Control(identity, no_gossip, config_json=str, reload=no_gossip, end=ended.set, drain_s=0.01, consensus=Broken(OWN, OTHER))
-    control.node = Node(no_gossip, list, None)
+    process = context_for(load(["-dev"], {}), identity, stop=ended.set)
+    control = Control(process, no_gossip, Node(no_gossip, list, None), None)
+    control._consensus = Broken(OWN, OTHER)
     with pytest.raises((ZeroDivisionError, AttributeError)):
         await (control.stop() if how == "stop" else control.leave())
     async with asyncio.timeout(60):

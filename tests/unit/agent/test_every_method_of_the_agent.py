@@ -12,17 +12,16 @@ import pytest
 from google.protobuf.message import Message
 from grpc import aio
 
-from rostra.agent.doors.gossip_servicer import PublicGossip
-from rostra.agent.doors.parts import SERVICES_OF
 from rostra.common.model.events import Event, encode_event
 from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.rpc.who_may_call import Listener, offered
+from rostra.common.rpc.who_may_call import SERVICES_OF, Listener, offered
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.explainer import Readers
 from rostra.dns.role import DnsRole
+from rostra.gateway.grpc_port.gossip_servicer import PublicGossip
 from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2, dns_pb2, dns_pb2_grpc, event_pb2, event_pb2_grpc, gossip_pb2, gossip_pb2_grpc
 from rostra.views.reader import Reading
 from tests.unit.agent.small_gossip_servicer import SmallGossip

@@ -103,7 +103,7 @@ async def test_distances_are_those_of_this_node_and_follow_the_coordinates() -> 
         await until_first_is("10.0.0.4")
         pool.known = None
         await until_first_is("10.0.0.4")
-        role.reload(replace(settings, nearest_first=False))
+        role.prepare(replace(settings, nearest_first=False))()
         await until_first_varies()
     finally:
         await role.stop()

@@ -6,7 +6,6 @@ import os
 import subprocess
 import sys
 from collections.abc import Awaitable, Callable
-from ipaddress import IPv4Network
 
 import dns.flags
 import dns.message
@@ -92,7 +91,7 @@ async def test_at_random_every_recursor_is_tried_first_at_times(start: Start) ->
 
 async def test_who_may_not_have_recursion_is_refused_and_not_offered_it(start: Start) -> None:
     async with resolver() as upstream:
-        running = await start(Catalog(), recursors=(upstream.address,), allow_recursion=(IPv4Network("127.9.0.0/16"),))
+        running = await start(Catalog(), recursors=(upstream.address,), allow_recursion=("127.9.0.0/16",))
         response = await ask(running, "www.example.org")
         assert response.rcode() == dns.rcode.REFUSED
         assert not response.flags & dns.flags.RA

@@ -11,12 +11,12 @@ import dns.rcode
 import pytest
 from grpc import aio
 
+from rostra.common.dns_config import SoaSettings
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.dns.core.settings import SoaSettings
 from rostra.errors import BadRequest
 from rostra.v1 import dns_pb2, dns_pb2_grpc
 

@@ -63,7 +63,7 @@ async def test_a_datacenter_that_hangs_leaves_places_for_the_others(caplog):
         flooded(agent, "web.service.dc2.consul") as response,
     ):
         assert response.rcode() == dns.rcode.SERVFAIL
-        agent.role.reload(settings)
+        agent.role.prepare(settings)()
         assert (await ask(agent, "web.service.dc2.consul")).rcode() == dns.rcode.SERVFAIL, "a reload gives no second share"
         for name in ("web.service.consul", "web.service.dc3.consul"):
             assert lines((await ask(agent, name)).answer) == [f"{name}. A 10.0.0.1"]

@@ -399,7 +399,7 @@ async def test_several_processes_may_share_the_port_when_told_to(start: Start) -
 async def test_settings_change_while_it_runs(start: Start) -> None:
     running = await start(small_catalog())
     assert (await ask(running, "n1.node.consul")).answer[0].ttl == 0
-    running.role.reload(DnsSettings(node_ttl_s=30))
+    running.role.prepare(DnsSettings(node_ttl_s=30))()
     assert (await ask(running, "n1.node.consul")).answer[0].ttl == 30
 
 

@@ -1,14 +1,26 @@
-"""Builds the roles of a process from its settings.
+"""The entry point of each service: a module of its name, which starts with a ``build`` function.
 
-``composition``  calls the builders in order
-``telemetry``    builds what sends the metrics
-``node``         builds what connects the processes of a node
-``pools``        settings of the gossip role
-``first_index``  the index at which this server would begin a log
-``etcd``         the consensus role with its log on an etcd cluster, its password and certificates, and a former Raft log
-``admission``    builds the admission port, and the catalog's settings for admission
-``catalog``      builds the catalog role
-``answering``    builds the views, and the roles that answer from them: local, dns and gateway
-``replica``      builds what takes the place of gossip and local in a process without a node
-``dns``          settings of the dns role; ``gateway`` has those of the gateway
+``composition``  calls the builders in dependency order
+``gossip``, ``consensus``, ``catalog``, ``dns``, ``gateway``, ``local``  the services
+``views``        the copies of the catalog that dns, the gateway and local read
+``node``         what every process has: telemetry, the link to the node's other processes, and checks of their connections
+``replica``      what replaces gossip in a process without a node
+``etcd``         consensus with its log on etcd; ``first_index`` is the index at which a new log starts
+``admission``    the catalog's admission port and admission settings
+
+A builder is imported at its first use, so that a process loads only its own services.
 """
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+__all__ = ["catalog", "consensus", "dns", "gateway", "gossip", "local", "node", "replica", "views"]
+
+if TYPE_CHECKING:
+    from rostra.agent.compose import catalog, consensus, dns, gateway, gossip, local, node, replica, views
+else:
+
+    def __getattr__(name: str) -> object:
+        if name not in __all__:
+            raise AttributeError(name)
+        return import_module(f"{__name__}.{name}")

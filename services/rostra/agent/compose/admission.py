@@ -5,9 +5,9 @@ from __future__ import annotations
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
 from rostra.agent.admission.office import Office
 from rostra.agent.admission.referral import CatalogPort
-from rostra.agent.assembly import Assembly
 from rostra.agent.config import Settings
 from rostra.agent.config.network import announced_host, host_for_agents
+from rostra.agent.context import ProcessContext
 from rostra.agent.tls.authority import key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.contexts import server_context
@@ -17,13 +17,13 @@ from rostra.catalog.role import CatalogRole
 from rostra.common.rpc.targets import host_name
 
 
-def build_admission_port(assembly: Assembly, catalog: CatalogRole) -> None:
-    settings, own = assembly.settings, assembly.wiring.certificates.internal_rpc
+def build_admission_port(process: ProcessContext, catalog: CatalogRole) -> CatalogPort:
+    settings, own = process.settings, process.wiring.certificates.internal_rpc
     assert own is not None, "a server that issues certificates has one"
-    office = Office(catalog, NodeKeys(settings), CertificateNames.of(assembly.identity.datacenter, settings.dns.domain))
+    office = Office(catalog, NodeKeys(settings), CertificateNames.of(process.identity.datacenter, settings.dns.domain))
     tls = server_context(own, protocols=(), ask_clients=False)
-    host = host_for_agents(settings.addresses.bind, settings, assembly.identity)
-    assembly.parts.append(CatalogPort(host, settings.ports.admission, tls, office.answer, announced_host(settings, assembly.identity)))
+    host = host_for_agents(settings.addresses.bind, settings, process.identity)
+    return CatalogPort(host, settings.ports.admission, tls, office.answer, announced_host(settings, process.identity))
 
 
 def secrets_settings(settings: Settings) -> SecretsSettings:

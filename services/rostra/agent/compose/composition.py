@@ -1,37 +1,22 @@
-"""Builds the roles of a process from its settings. No other module knows which roles share a process.
+"""Builds the services of a process, in dependency order.
 
-Each builder passes the interfaces that its role needs. The roles start in the order in which they are built: gossip, consensus, catalog,
-views, local, dns, gateway, then the doors. A process imports only the modules of its own roles.
+A service calls another one through a gRPC client, wherever that one runs. The builder of a service that runs elsewhere is skipped.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from msgspec.structs import replace
+from msgspec import Struct
 
-from rostra.agent.assembly import Assembly
-from rostra.agent.compose.node import build_node
-from rostra.agent.compose.telemetry import build_telemetry
-from rostra.agent.config import Settings
-from rostra.agent.config.network import announced_host
+from rostra.agent import compose as builders
+from rostra.agent.context import Component, ProcessContext, combine, readiness_of
+from rostra.agent.control import Control
 from rostra.agent.doors.doors import build_doors
-from rostra.agent.doors.rights import ask_catalog
-from rostra.agent.process import Door as ProcessDoor
-from rostra.agent.process import Role
-from rostra.agent.tokens import AgentTokens
-from rostra.common.model.addresses import host_port
-from rostra.common.rpc.rates import RateSettings
-from rostra.common.rpc.write_queue import WriteQueue
-from rostra.v1 import gossip_pb2_grpc
-
-if TYPE_CHECKING:
-    from rostra.agent.admission.from_log import OpenLog
-    from rostra.consensus.etcd.role import EtcdRole
-    from rostra.consensus.raft.role import ConsensusRole
+from rostra.agent.process import Door
 
 LATE: Final = {
     "": ("re2",),
@@ -42,175 +27,67 @@ LATE: Final = {
         *("rostra.xds.client", "rostra.xds.endpoints"),
     ),
 }
-"""The modules that come at first use, by the role that needs them; without a name: any role."""
+"""The modules that are imported at first use, by service. Those under the empty name belong to every service."""
+
+
+def compose(process: ProcessContext) -> Composition:
+    runs, members = process.wiring.is_here, process.gossip()
+    node = builders.node.build(process, members)
+    gossip = builders.gossip.build(process, node.first_tags) if runs("gossip") else None
+    consensus = builders.consensus.build(process, members) if runs("consensus") else None
+    catalog = builders.catalog.build(process, members, consensus) if runs("catalog") else None
+    views = builders.views.build(process, members, catalog) if runs("local") or runs("dns") or runs("gateway") else None
+    control = Control(process, members, node.node, views.judge.authorize if views else None)
+    replica = builders.replica.build(process, views, control) if views and process.is_nodeless else None
+    local = builders.local.build(process, members, views, control) if views and runs("local") else None
+    dns = builders.dns.build(process, members, views) if views and (runs("dns") or runs("gateway")) else None
+
+    backends = combine(node, gossip, node.renewal, consensus, catalog, views, replica, local, dns)
+    readiness = readiness_of(gossip, consensus, catalog, local, dns)
+    gateway = watches = None
+    if views and runs("gateway"):
+        gateway = builders.gateway.build(process, views, control, consensus, catalog, replica, backends.handlers, readiness)
+    if views and runs("local"):
+        for_http = process, views, control, consensus, catalog, process.wiring.in_process
+        watches = builders.local.build_watches(process, views, gateway, lambda: builders.gateway.build_http(*for_http))
+
+    services = combine(backends, gateway, watches)
+    process.wiring.handlers.merge(services.handlers)
+    roles = [each.role for each in (gossip, consensus, catalog, local, dns, gateway) if each and runs(each.role.name)]
+    node.node.own.attach(roles, services.parts)
+    if consensus or catalog:  # an import blocks the event loop, and Raft must not wait for one
+        load_early(process.settings.roles.run)
+    public = gateway.doors if gateway else ()
+    return Composition(
+        services=services,
+        doors=(*public, *build_doors(process, control, readiness, consensus, catalog, views.hub if views else None)),
+        client_facing=(*(each.role for each in (dns, gateway, watches) if each), *public),
+        control=control,
+        consensus=consensus,
+        views=views,
+        drain=partial(replica.readiness.drain, gateway.role.drain if gateway else None) if replica and replica.readiness else None,
+        sign_off=node.renewal.role.sign_off if node.renewal else None,
+    )
+
+
+class Composition(Struct, frozen=True, kw_only=True):
+    """The services of a process, ready to be started."""
+
+    services: Component
+    doors: Sequence[Door]
+    """The gRPC listeners and the metrics port, in order of start."""
+    client_facing: Sequence[Door]
+    """The parts and listeners that serve clients, or are one."""
+    control: Control
+    consensus: builders.consensus.Consensus | None
+    views: builders.views.Views | None
+    drain: Callable[[], Awaitable[None]] | None
+    """Makes a replica unready, and waits until load balancers have noticed."""
+    sign_off: Callable[[], Awaitable[None]] | None
+    """Removes the record of a replica after a clean stop. Never raises."""
 
 
 def load_early(roles: Sequence[str]) -> None:
+    """Imports the ``LATE`` modules of these services."""
     for module in (module for role in ("", *roles) for module in LATE.get(role, ())):
         import_module(module)
-
-
-def outside_log(settings: Settings) -> OpenLog | None:
-    """None unless this process admits a server whose log is not in its data folder."""
-    if not (settings.admission.is_on and settings.server.enabled and settings.etcd.is_on and "gossip" in settings.roles.run):
-        return None
-    from rostra.agent.compose.etcd import open_log
-
-    return partial(open_log, settings)
-
-
-def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
-    """Returns the roles of ``settings.roles.run`` in order of start, and the doors of the process."""
-    settings, run = assembly.settings, assembly.settings.roles.run
-    build_telemetry(assembly)
-    if settings.acl.enabled:
-        assembly.tokens = AgentTokens(settings.acl, assembly.path)
-        assembly.control.prepare_tokens = assembly.tokens.prepare
-    build_node(assembly)
-
-    def set_rates(new: Settings) -> None:
-        assembly.rates.configure(_rate_settings(new, has_catalog="catalog" in run))
-        assembly.value_bytes = new.limits.kv_max_value_size
-
-    assembly.rates.writes = WriteQueue(settings.server.rpc_hold_timeout_s, assembly.identity.datacenter)
-    set_rates(settings)
-    assembly.control.reload_rates = set_rates
-    if "gossip" in run:
-        _build_gossip(assembly)
-    if settings.keeps_certificates:
-        _build_renewal(assembly)
-    if "consensus" in run:
-        _build_consensus(assembly)
-    if "catalog" in run:
-        from rostra.agent.compose.catalog import build_catalog
-
-        build_catalog(assembly)
-    if {"local", "dns", "gateway"}.intersection(run):
-        from rostra.agent.compose.answering import build_answering
-
-        build_answering(assembly)
-    if "consensus" in run or "catalog" in run:  # an import blocks the event loop, and Raft must not wait for it
-        load_early(run)
-    assembly.control.roles = assembly.parts
-    return assembly.parts, build_doors(assembly)
-
-
-def _rate_settings(settings: Settings, *, has_catalog: bool) -> RateSettings:
-    """``limits.request_limits`` protects a server, so it applies only in a process with a catalog."""
-    limits = settings.limits
-    return RateSettings(
-        rpc_rate=limits.rpc_rate,
-        rpc_max_burst=limits.rpc_max_burst,
-        mode=limits.request_mode if has_catalog else "disabled",
-        read_rate=limits.read_rate,
-        write_rate=limits.write_rate,
-    )
-
-
-def _build_gossip(assembly: Assembly) -> None:
-    from rostra.agent.compose.pools import pool_configs
-    from rostra.gossip.role import GossipRole
-
-    settings, identity, join = assembly.settings, assembly.identity, assembly.settings.join
-    pools = pool_configs(settings, identity, assembly.path)
-    pools = [replace(each, tags={**each.tags, **assembly.first_tags.get(each.pool, {})}) for each in pools]
-    alone = identity.server and settings.server.voters_expected == 1 and not (join.start_join or join.retry_join)
-    ends_with_leave = settings.roles.run == ("gossip",)
-    kept_keys = None
-    if settings.admission.is_on:
-        from rostra.gossip.kept_keys import KeptKeys
-
-        kept_keys = KeptKeys(partial(ask_catalog, assembly))
-    role = GossipRole(identity, pools, alone=alone, ends_with_leave=ends_with_leave, rng=assembly.rng, kept_keys=kept_keys)
-    assembly.wiring.handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, role.servicer)
-    assembly.parts.append(role)
-
-
-def _build_renewal(assembly: Assembly) -> None:
-    from rostra.agent.admission.renewal import Renewal
-    from rostra.agent.admission.siblings import Siblings
-
-    tokens, wiring = assembly.tokens, assembly.wiring
-    gossip = assembly.gossip() if assembly.settings.writes_admission_files else None
-    settings, identity = assembly.settings, assembly.identity
-    node = assembly.control.node
-    siblings = Siblings(node.listed) if settings.admission.node_key else None
-    renewal = Renewal(
-        settings,
-        identity,
-        wiring.certificates,
-        gossip,
-        lambda: tokens.for_agent if tokens else "",
-        outside_log(settings),
-        siblings=siblings,
-    )
-    if settings.admission.is_apart:
-        node.own.secrets_epoch = renewal.epoch
-    assembly.control.sign_off = renewal.sign_off
-    assembly.parts.append(renewal)
-
-
-def _build_consensus(assembly: Assembly) -> None:
-    from rostra.common.rpc.refused_peers import RefusedPeers
-    from rostra.v1 import consensus_pb2_grpc
-
-    role: ConsensusRole | EtcdRole
-    if assembly.settings.etcd.is_on:
-        from rostra.agent.compose.etcd import build_on_etcd
-
-        role = build_on_etcd(assembly)
-    else:
-        role = _build_raft(assembly)
-    assembly.engine = role.consensus
-    assembly.wiring.handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, role.servicer)
-    assembly.parts.append(role)
-    if assembly.settings.ports.server > 0:
-        assembly.parts.append(RefusedPeers(assembly.settings.ports.server, assembly.settings.addresses.bind))
-
-
-def _build_raft(assembly: Assembly) -> ConsensusRole:
-    from rostra.agent.compose.first_index import first_index_of, first_index_without_jumps
-    from rostra.common.model.commands import check_proposal
-    from rostra.consensus.core.timing import scaled_timing
-    from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
-    from rostra.v1 import raft_pb2_grpc
-
-    settings, identity = assembly.settings, assembly.identity
-    first = settings.admission.first_tokens
-    began_from_file = first is not None and bool(first.server_invitation)
-    role = ConsensusRole(
-        identity,
-        ConsensusSettings(
-            timing=scaled_timing(settings.server.raft_multiplier),
-            folder=assembly.path / "consensus" if assembly.path is not None and not settings.dev else None,
-            expect=settings.server.voters_expected,
-            looks_first=bool(settings.join.start_join or settings.join.retry_join),
-            was_admitted=settings.admission.is_on and not (began_from_file or settings.server.voters_expected),
-            is_dev=settings.dev,
-            first_index=first_index_of(settings),
-            first_index_without_jumps=first_index_without_jumps(settings),
-            server_address=host_port(announced_host(settings, identity), settings.ports.server),
-            snapshot_threshold=settings.server.raft_snapshot_threshold,
-            snapshot_interval_s=settings.server.raft_snapshot_interval_s,
-            trailing_logs=settings.server.raft_trailing_logs,
-            check_command=check_proposal,
-        ),
-        assembly.gossip(),
-        assembly.wiring.connector,
-        assembly.rng,
-    )
-    assembly.near_log = role.consensus
-    if settings.is_joining_dev and {"gossip", "catalog"}.issubset(settings.roles.run):
-        assembly.parts.append(role.build_dev_merge(partial(_restart_to_join, assembly)))
-    if began_from_file:
-        from rostra.agent.admission.newcomer import LateAdmission
-
-        assembly.parts.append(LateAdmission(settings, lambda: bool(role.consensus.core.cluster_id)))
-    assembly.wiring.handlers.add(raft_pb2_grpc.add_RaftServiceServicer_to_server, role.raft_servicer)
-    return role
-
-
-def _restart_to_join(assembly: Assembly, addresses: Sequence[str]) -> None:
-    """Keeps the node ID, because the other cluster's catalog may already have the node's name with this ID."""
-    assembly.restart_flags = (f"-node-id={assembly.identity.id}", *(f"-retry-join={address}" for address in addresses))
-    assembly.control.end()

@@ -1,52 +1,86 @@
-"""Converts the settings of the process to those of the dns role."""
+"""Builds the DNS service. A gateway's process also has one without ports, for DNS over gRPC and HTTPS.
+
+Needs:  the views of a catalog; gossip, if available, for ``nearest_first``.
+Ports:  ``ports.dns`` (8600, UDP and TCP) and ``ports.dns_tls``.
+Offers: DnsService.
+"""
 
 from __future__ import annotations
 
-import ssl
-from ipaddress import ip_network
+import json
 
-from rostra.agent.config import Settings
-from rostra.agent.doors.parts import socket_ownership
-from rostra.dns.core.settings import Compatibility, DnsSettings, SoaSettings
+from msgspec.structs import asdict, replace
+
+from rostra.agent.compose.views import Views
+from rostra.agent.config.effective import described
+from rostra.agent.context import ProcessContext, Service, socket_ownership
+from rostra.agent.tls.contexts import server_context
+from rostra.agent.upstream.datacenters import LimitedDatacenters
+from rostra.agent.workers import DnsWorkers
+from rostra.common.listening import UNIX
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.handlers import Handlers
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.distances import NodeDistances
+from rostra.dns.explainer import Readers
+from rostra.dns.query_runner import QueryRunner
+from rostra.dns.role import DnsRole
+from rostra.errors import ConfigError
+from rostra.v1.dns_pb2_grpc import add_DnsServiceServicer_to_server
+from rostra.views.limited_reader import LimitedReader
 
 
-def dns_settings(settings: Settings, *, datacenter: str, listens: bool, tls: ssl.SSLContext | None) -> DnsSettings:
-    """``datacenter`` is that of the node; gossip may have provided it. If ``listens`` is False, the role opens no port."""
-    dns = settings.dns
-    compat = dns.compat
-    return DnsSettings(
-        addresses=settings.addresses.dns if listens and settings.ports.dns > 0 else (),
-        port=settings.ports.dns,
-        is_port_optional="dns" in settings.ports.unasked and dns.workers == 1,
-        unix_sockets=socket_ownership(settings),
-        reuse_port=dns.reuse_port or dns.workers > 1,
-        tls=tls if settings.ports.dns_tls > 0 else None,
-        tls_port=settings.ports.dns_tls,
-        domain=dns.domain,
-        alt_domain=dns.alt_domain,
-        datacenter=datacenter,
-        node_ttl_s=dns.node_ttl_s,
-        service_ttl_s=dns.service_ttl_s,
-        soa=SoaSettings(dns.soa.refresh_s, dns.soa.retry_s, dns.soa.expire_s, dns.soa.min_ttl_s),
-        allow_stale=dns.allow_stale,
-        max_stale_s=dns.max_stale_s,
-        only_passing=dns.only_passing,
-        enable_truncate=dns.enable_truncate,
-        partial_addresses=dns.partial_addresses,
-        udp_answer_limit=dns.udp_answer_limit,
-        a_record_limit=dns.a_record_limit,
-        disable_compression=dns.disable_compression,
-        enable_additional_node_meta_txt=dns.enable_additional_node_meta_txt,
-        nearest_first=dns.nearest_first,
-        recursors=dns.recursors,
-        recursor_timeout_s=dns.recursor_timeout_s,
-        recursor_strategy=dns.recursor_strategy,
-        allow_recursion=tuple(ip_network(network) for network in dns.allow_recursion),
-        edns_size_max=dns.edns_size_max,
-        response_rate_limit=dns.response_rate_limit,
-        max_pending=dns.max_pending,
-        tcp_idle_s=dns.tcp_idle_s,
-        max_connections=dns.max_connections,
-        max_connections_per_client=dns.max_connections_per_client,
-        compat=Compatibility(**{quirk: getattr(compat, quirk) for quirk in compat.__struct_fields__}),
+def build(process: ProcessContext, members: GossipClient, views: Views) -> Service[DnsRole]:
+    hub, token, has_acl = views.hub, process.dns_token, process.tokens is not None
+    settings = _settings(process)
+    role = DnsRole(
+        LimitedReader(hub, hub.callers, token) if has_acl else hub,
+        settings,
+        source=process.rng,
+        datacenters=LimitedDatacenters(views.datacenters, token) if has_acl else views.datacenters,
+        near=NodeDistances(process.identity.name, members),
+        for_callers=Readers(LimitedReader(hub, hub.callers, TOKEN.get), LimitedDatacenters(views.datacenters, TOKEN.get)),
+        queries=QueryRunner(views.queries, process.identity.name, token),
+        ports=process.ports("dns"),
+        knows_token=lambda: not has_acl or hub.callers.rights_now(token()) is not None,
     )
+    process.reloader.register(lambda new: replace(settings, **asdict(new.dns)), prepare=role.prepare)
+    handlers = Handlers()
+    handlers.add(add_DnsServiceServicer_to_server, role.servicer)
+    has_workers = settings.workers > 1 and any(not address.startswith(UNIX) for address in settings.addresses)
+    return Service(role=role, parts=(role, _build_workers(process)) if has_workers else (role,), handlers=handlers)
+
+
+def _settings(process: ProcessContext) -> DnsSettings:
+    settings, ports, https = process.settings, process.settings.ports, process.wiring.certificates.https
+    return DnsSettings(
+        **asdict(settings.dns),
+        addresses=settings.addresses.dns if process.wiring.is_here("dns") and ports.dns > 0 else (),
+        port=ports.dns,
+        is_port_optional="dns" in ports.unasked and settings.dns.workers == 1,
+        unix_sockets=socket_ownership(settings),
+        tls=server_context(https, protocols=("dot",), ask_clients=False) if https is not None and ports.dns_tls > 0 else None,
+        tls_port=ports.dns_tls,
+        datacenter=process.identity.datacenter,
+    )
+
+
+def _build_workers(process: ProcessContext) -> DnsWorkers:
+    if process.path is None:
+        raise ConfigError(["dns_config.workers: more than one worker needs -data-dir, which holds the gossip and catalog sockets"])
+    upstreams = []
+    for name in ("gossip", "catalog"):
+        addresses = [f"unix:{process.path}/{name}.sock"] if process.wiring.is_here(name) else process.wiring.addresses(name)
+        if addresses:
+            upstreams.append(f"-{name}={','.join(addresses)}")
+    workers = DnsWorkers(process.settings.dns.workers - 1, process.identity, process.path, upstreams, process.rng)
+
+    def configure(_: object = None) -> None:
+        workers.configure(json.loads(described(process.reloader.loaded)), process.dns_token())
+
+    configure()
+    process.reloader.register(lambda new: new.dns, apply=configure, always=True)  # they also reload the log level and certificates
+    if process.tokens is not None:
+        process.tokens.listen(configure)
+    return workers

@@ -14,16 +14,17 @@ from typing import TYPE_CHECKING, Final
 import grpc
 from grpc import aio
 
-from rostra.agent.assembly import Assembly
 from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.config.network import announced_host
 from rostra.agent.config.settings import Etcd, Settings
+from rostra.agent.context import ProcessContext
 from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.material import etcd_lifetimes, utc_now
 from rostra.common.durable import sync_folder
 from rostra.common.model.addresses import host_port
 from rostra.common.model.commands import check_proposal
 from rostra.common.model.first_index import NO_BACKUP, Saved
+from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.text_files import decode
 from rostra.consensus.etcd.access import connect_member
 from rostra.consensus.etcd.keys import Keys
@@ -46,10 +47,10 @@ FORMER: Final = "consensus.before-etcd"
 """The name that a former Raft log gets. Under its old name, a later return to Raft would continue with it."""
 
 
-def build_on_etcd(assembly: Assembly) -> EtcdRole:
-    """The consensus role on etcd."""
-    settings, identity, etcd = assembly.settings, assembly.identity, assembly.settings.etcd
-    assembly.etcd_files = files = EtcdFiles(etcd, assembly.rng)
+def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRole, EtcdFiles]:
+    settings, identity, etcd = process.settings, process.identity, process.settings.etcd
+    files = EtcdFiles(etcd, process.rng)
+    process.reloader.register(lambda new: new.etcd, prepare=lambda _: files.prepare(), always=True)
     members = files.members
     role_settings = EtcdSettings(
         prefix=_prefix(etcd, identity.datacenter),
@@ -62,11 +63,11 @@ def build_on_etcd(assembly: Assembly) -> EtcdRole:
         check_command=check_proposal,
         has_join_addresses=bool(settings.join.start_join or settings.join.retry_join),
     )
-    role = ServerOnEtcd(identity, role_settings, members, assembly.gossip(), assembly.wiring.connector, assembly.rng)
+    role = ServerOnEtcd(identity, role_settings, members, gossip, process.wiring.connector, process.rng)
     files.on_reconnect = role.consensus.watch_anew
-    if assembly.path is not None:
-        role.former = FormerLog(assembly.path, members, role_settings.prefix, may_begin=etcd.first_index > 0)
-    return role
+    if process.path is not None:
+        role.former = FormerLog(process.path, members, role_settings.prefix, may_begin=etcd.first_index > 0)
+    return role, files
 
 
 @asynccontextmanager

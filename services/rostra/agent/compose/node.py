@@ -1,109 +1,176 @@
-"""Builds what connects this process with the others of its node."""
+"""Builds what every process has: telemetry, the link to the node's other processes, and checks of the connections between them."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Collection
-from typing import TYPE_CHECKING, cast
+import socket
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING
 
-from rostra.agent.assembly import Assembly
+from rostra.agent.config import Settings
 from rostra.agent.config.network import announced_host, host_for_agents
 from rostra.agent.config.roles import CLIENT_ROLES
 from rostra.agent.config.values import ALL_ROLES
+from rostra.agent.context import Component, ProcessContext, Service
+from rostra.agent.control import Control
 from rostra.agent.node.link import Link
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
 from rostra.agent.process import Role
+from rostra.agent.vitals import Measure
 from rostra.agent.workers import WORKER_VARIABLE
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.targets import UNIX
-from rostra.v1 import processes_pb2_grpc
+from rostra.common.telemetry.consul_names import set_prefix
+from rostra.common.telemetry.disk import show_disk
+from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
 
 if TYPE_CHECKING:
-    from rostra.consensus.etcd.role import EtcdRole
-    from rostra.consensus.raft.role import ConsensusRole
+    from rostra.agent.admission.from_log import OpenLog
+    from rostra.agent.admission.renewal import Renewal
+    from rostra.agent.compose.consensus import Consensus
+    from rostra.agent.compose.views import Views
 
 
-def build_node(assembly: Assembly) -> None:
-    """Must be called before the roles are built: the link then starts before them, and stops after them."""
-    settings, wiring = assembly.settings, assembly.wiring
-    door = assembly.folder.socket(settings.roles.run[0]) if assembly.folder is not None else ""
-    if door and settings.roles.dev_dir:
-        door = settings.roles.dev_addr
-    own = OwnProcess(settings, door, assembly.control, assembly.tokens)
-    if not wiring.reaches("gossip") or WORKER_VARIABLE in os.environ:
-        assembly.control.node = Node(own, lambda: [own.describe()], None)
-        return
-    part: Relay | Link
+def build(process: ProcessContext, members: GossipClient) -> NodeLink:
+    """Builds the parts that start before the services, and so still report while those stop."""
+    settings, wiring, identity = process.settings, process.wiring, process.identity
+    address = process.folder.socket(settings.roles.run[0]) if process.folder is not None else ""
+    if address and settings.roles.dev_dir:
+        address = settings.roles.dev_addr
+    own = OwnProcess(settings, address, process.tokens, reload=process.reloader.reload, stop=process.stop)
+    parts, handlers = _build_telemetry(process), Handlers()
+    first_tags: Mapping[str, Mapping[str, str]] = {}
     if wiring.is_here("gossip"):
-        identity = assembly.identity
         has_wan = identity.server and settings.ports.serf_wan > 0
-        part = Relay(own, assembly.gossip(), assembly.path, wiring.socket, identity, has_wan=has_wan, admits=settings.admission.issues)
-        wiring.handlers.add(processes_pb2_grpc.add_ProcessServiceServicer_to_server, part)
-        assembly.first_tags = part.first_tags
+        relay = Relay(own, members, process.path, wiring.socket, identity, has_wan=has_wan, admits=settings.admission.issues)
+        handlers.add(add_ProcessServiceServicer_to_server, relay)
+        parts.append(relay)
+        node, first_tags = Node(own, relay.processes, wiring.channel("gossip")), relay.first_tags
+    elif wiring.reaches("gossip") and WORKER_VARIABLE not in os.environ:
+        parts.append(link := Link(own, wiring.channel("gossip")))
+        node = Node(own, link.processes, wiring.channel("gossip"))
     else:
-        part = Link(own, wiring.channel("gossip"))
-    assembly.control.node = Node(own, part.processes, wiring.channel("gossip"))
-    assembly.parts.append(part)
+        node = Node(own, lambda: [own.describe()], None)
+    renewal = build_renewal(process, members, node) if settings.keeps_certificates else None
+    return NodeLink(parts=tuple(parts), handlers=handlers, node=node, first_tags=first_tags, renewal=renewal)
 
 
-def layout_parts(assembly: Assembly, given: Collection[str], *, knows_node: bool = False) -> list[Role]:
-    """Returns the parts that check the ways between this process and others. Call it after the roles are built, and start the parts
-    before them. ``given`` has the configured keys. ``knows_node``: the identity is the one that gossip has decided."""
-    settings, wiring = assembly.settings, assembly.wiring
+class NodeLink(Component, frozen=True, kw_only=True):
+    node: Node
+    first_tags: Mapping[str, Mapping[str, str]]
+    """The gossip tags that announce the node's other processes, by pool."""
+    renewal: Service[Renewal] | None
+    """Renews the certificate. It must start after gossip."""
+
+
+def _build_telemetry(process: ProcessContext) -> list[Role]:
+    telemetry, label = process.settings.telemetry, process.settings.roles.run[0]
+    set_prefix(telemetry.metrics_prefix)
+    if directory := process.settings.server.data_dir:
+        show_disk(directory)
+    if not (telemetry.statsd_address or telemetry.dogstatsd_addr):
+        return []
+    from rostra.common.telemetry.statsd import Statsd, StatsdSettings
+
+    def select(settings: Settings) -> StatsdSettings:
+        return StatsdSettings(
+            statsd_address=telemetry.statsd_address,
+            dogstatsd_address=telemetry.dogstatsd_addr,
+            tags=telemetry.dogstatsd_tags,
+            prefix=telemetry.metrics_prefix,
+            hostname="" if telemetry.disable_hostname else socket.gethostname(),
+            process="" if label == "gossip" else label,
+            prefix_filter=settings.telemetry.prefix_filter,
+            filter_default=settings.telemetry.filter_default,
+        )
+
+    sender = Statsd(select(process.settings))
+    process.reloader.register(select, apply=partial(setattr, sender, "settings"))
+    return [sender]
+
+
+def build_renewal(process: ProcessContext, members: GossipClient, node: Node) -> Service[Renewal]:
+    from rostra.agent.admission.renewal import Renewal
+    from rostra.agent.admission.siblings import Siblings
+
+    settings = process.settings
+    renewal = Renewal(
+        settings,
+        process.identity,
+        process.wiring.certificates,
+        members if settings.writes_admission_files else None,
+        lambda: process.tokens.for_agent if process.tokens else "",
+        external_log(settings),
+        siblings=Siblings(node.listed) if settings.admission.node_key else None,
+    )
+    if settings.admission.is_apart:
+        node.own.secrets_epoch = renewal.epoch
+    return Service(role=renewal, parts=(renewal,))
+
+
+def external_log(settings: Settings) -> OpenLog | None:
+    """Returns a function that opens the log on etcd, if this process needs it to admit its server."""
+    if not (settings.admission.is_on and settings.server.enabled and settings.etcd.is_on and "gossip" in settings.roles.run):
+        return None
+    from rostra.agent.compose.etcd import open_log
+
+    return partial(open_log, settings)
+
+
+def build_checks(
+    process: ProcessContext, control: Control, consensus: Consensus | None, views: Views | None, *, knows_node: bool
+) -> Component:
+    """Builds the parts that check this process's connections to others. They must start before the services. ``knows_node`` is true if
+    the identity has come from gossip."""
+    settings, wiring, identity, node = process.settings, process.wiring, process.identity, control.node
+    given, engine = process.reloader.loaded.given, consensus.role.consensus if consensus else None
     parts: list[Role] = []
+    measures: dict[str, Measure] = {}
     if knows_node and any(key.startswith("upstreams.") for key in given):
         from rostra.agent.layout.wrong_flags import WrongFlag, addressees
 
-        parts += [WrongFlag(wiring, assembly.identity, each) for each in addressees(settings, assembly.identity, given)]
-    if settings.admission.node_key and not wiring.is_here("catalog") and (wiring.is_here("gossip") or wiring.is_here("consensus")):
-        parts.append(_referral(assembly))
-    if wiring.is_here("consensus") and settings.ports.server > 0 and not settings.dev:
+        parts += [WrongFlag(wiring, identity, each) for each in addressees(settings, identity, given)]
+    if settings.admission.node_key and not wiring.is_here("catalog") and (wiring.is_here("gossip") or consensus):
+        parts.append(_build_referral(process, node))
+    if consensus and settings.ports.server > 0 and not settings.dev:
         from rostra.agent.layout.announced_port import AnnouncedPort
 
-        parts.append(port := AnnouncedPort(assembly))
-        assembly.measures["unreachable"] = port.lag
-        consensus = cast("ConsensusRole | EtcdRole", next(part for part in assembly.parts if part.name == "consensus"))
-        parts.append(consensus.build_fitness(assembly.gossip()))
-    if assembly.identity.server and (wiring.is_here("consensus") or wiring.is_here("gossip")):
-        parts += _role_links(assembly)
+        parts += [port := AnnouncedPort(process, node, consensus.role.consensus), consensus.role.build_fitness(process.gossip())]
+        measures["unreachable"] = port.lag
+    for role, trouble in (("consensus", "consensus_link"), ("catalog", "catalog_link")):
+        is_on_network = not wiring.is_here(role) and any(not each.startswith(UNIX) for each in wiring.addresses(role))
+        if is_on_network and identity.server and (consensus or wiring.is_here("gossip")):
+            from rostra.agent.layout.role_links import RoleLink
+
+            parts.append(link := RoleLink(role, wiring.channel(role), node, engine))
+            if not consensus:  # its process reports "unreachable" instead
+                measures[trouble] = link.lag
     if settings.admission.is_on and wiring.is_here("gossip") and not wiring.is_here("local"):
         from rostra.agent.layout.node_record import NodeRecord
 
-        parts.append(record := NodeRecord(assembly))
-        assembly.measures["unsynced"] = record.lag
-    stores_log = wiring.is_here("consensus") and not (settings.dev or settings.etcd.is_on)
-    if stores_log and not wiring.is_here("local") and assembly.path is not None:
+        parts.append(record := NodeRecord(process, control))
+        measures["unsynced"] = record.lag
+    if consensus and not (settings.dev or settings.etcd.is_on or wiring.is_here("local")) and process.path is not None:
         from rostra.agent.layout.log_disk import LogDisk
 
-        parts.append(LogDisk(assembly.control.node.own, assembly.path))
-    if wiring.reaches("gossip") and not all(map(wiring.is_here, ALL_ROLES if assembly.identity.server else CLIENT_ROLES)):
+        parts.append(LogDisk(node.own, process.path))
+    if wiring.reaches("gossip") and not all(map(wiring.is_here, ALL_ROLES if identity.server else CLIENT_ROLES)):
         from rostra.agent.layout.missing_flags import MissingFlags
 
-        parts.append(MissingFlags(assembly, given))
-    return parts
+        parts.append(MissingFlags(process, node, engine, views.hub if views else None))
+    return Component(parts=tuple(parts), measures=measures)
 
 
-def _role_links(assembly: Assembly) -> list[Role]:
-    """Returns a check for each role that this process reaches over the network."""
-    from rostra.agent.layout.role_links import RoleLink
-
-    wiring = assembly.wiring
-    links: list[Role] = []
-    for role, trouble in (("consensus", "consensus_link"), ("catalog", "catalog_link")):
-        if not wiring.is_here(role) and any(not each.startswith(UNIX) for each in wiring.addresses(role)):
-            links.append(link := RoleLink(assembly, role))
-            if not wiring.is_here("consensus"):  # that process reports "unreachable"
-                assembly.measures[trouble] = link.lag
-    return links
-
-
-def _referral(assembly: Assembly) -> Role:
+def _build_referral(process: ProcessContext, node: Node) -> Role:
     from rostra.agent.admission.referral import Referral
     from rostra.agent.tls.contexts import server_context
 
-    settings, own = assembly.settings, assembly.wiring.certificates.internal_rpc
+    settings, own = process.settings, process.wiring.certificates.internal_rpc
     assert own is not None, "a secure server has a certificate"
-    bind = host_for_agents(settings.addresses.bind, settings, assembly.identity)
+    bind = host_for_agents(settings.addresses.bind, settings, process.identity)
     tls = server_context(own, protocols=(), ask_clients=False)
-    return Referral(bind, settings.ports.admission, tls, announced_host(settings, assembly.identity), assembly.control.node.listed)
+    return Referral(bind, settings.ports.admission, tls, announced_host(settings, process.identity), node.listed)

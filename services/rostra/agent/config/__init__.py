@@ -22,7 +22,6 @@
 ``console``       rules for the ``ui_config`` block and its old names
 ``settings``      the result: typed, frozen settings for the composition
 ``effective``     the effective configuration as text and JSON
-``reload``        which changes apply at a reload and which need a restart
 ``help``          the text of ``-h``
 """
 

@@ -17,6 +17,7 @@ from rostra.common.shared_folder import own_folder
 from rostra.common.system import SOCKET_PATH_MAX
 from rostra.common.watches.plans import OF_THE_MESH, Plan, read_plan
 
+HTTP_ALIASES = {"http_config.read_header_timeout": "http_config.header_timeout", "http_config.read_timeout": "http_config.body_timeout"}
 META_COUNT_MAX, META_KEY_MAX, META_VALUE_MAX = 64, 128, 512
 LABEL_MAX = 63
 NODE_NAME_MAX = 255
@@ -106,8 +107,7 @@ def check_web_origins(merged: Merged, diagnostics: Diagnostics) -> None:
 
 def settle_http_timeouts(merged: Merged) -> None:
     """Takes over Consul's names. Its ``read_timeout`` is for the whole request, so it limits the head too."""
-    for own, consuls in (("header_timeout", "read_header_timeout"), ("body_timeout", "read_timeout")):
-        path, source = f"http_config.{own}", f"http_config.{consuls}"
+    for source, path in HTTP_ALIASES.items():
         if source in merged.given and path not in merged.given:
             merged.derive(path, merged.values[source], merged.origins[source])
     whole = "http_config.read_timeout"

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
+from rostra.common.dns_config import DnsConfig
 from rostra.common.model.first_index import NO_BACKUP, Saved
 from rostra.common.watches.plans import Plan
 
@@ -210,65 +211,6 @@ class Containers(Group, frozen=True):
 
     def __repr__(self) -> str:
         return f"Containers(enabled={self.enabled}, all={self.all}, network={self.network!r})"
-
-
-class Soa(Group, frozen=True):
-    """Numbers of the SOA record."""
-
-    refresh_s: int
-    retry_s: int
-    expire_s: int
-    min_ttl_s: int
-
-
-class DnsCompat(Group, frozen=True):
-    """Deviations of Consul from the RFCs that are switched on."""
-
-    all_critical_nxdomain: bool
-    empty_names_nxdomain: bool
-    node_nodata_without_soa: bool
-    apex_records_everywhere: bool
-    address_of_any_type: bool
-    txt_gives_addresses: bool
-    primary_domain_only: bool
-    repeated_additional: bool
-    unknown_reverse_servfail: bool
-    alias_ttl: bool
-    alias_addresses: bool
-    lenient_questions: bool
-
-
-class Dns(Group, frozen=True):
-    """Settings of DNS. Domains are in lower case and end with a dot. ``alt_domain`` is empty if there is none."""
-
-    domain: str
-    alt_domain: str
-    recursors: tuple[str, ...]
-    recursor_timeout_s: float
-    recursor_strategy: str
-    allow_stale: bool
-    max_stale_s: float
-    node_ttl_s: float
-    service_ttl_s: dict[str, float]
-    only_passing: bool
-    enable_truncate: bool
-    partial_addresses: bool
-    udp_answer_limit: int
-    a_record_limit: int
-    disable_compression: bool
-    enable_additional_node_meta_txt: bool
-    nearest_first: bool
-    allow_recursion: tuple[str, ...]
-    edns_size_max: int
-    response_rate_limit: int
-    max_pending: int
-    tcp_idle_s: float
-    max_connections: int
-    max_connections_per_client: int
-    workers: int
-    reuse_port: bool
-    compat: DnsCompat
-    soa: Soa
 
 
 class Kubernetes(Group, frozen=True):
@@ -574,7 +516,7 @@ class Settings(Group, frozen=True):
     discovery: Discovery
     containers: Containers
     watches: tuple[Plan, ...]
-    dns: Dns
+    dns: DnsConfig
     kubernetes: Kubernetes
     external_checks: ExternalChecks
     agentless: Agentless

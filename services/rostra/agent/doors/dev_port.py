@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from rostra.agent.assembly import Assembly
 from rostra.agent.config.layouts.dev_node import ACL_MARKER
+from rostra.agent.context import ProcessContext
 from rostra.agent.doors.rights import DoorRights
 from rostra.common.access.levels import Level, Resource
 from rostra.common.disk_threads import on_disk
@@ -21,10 +21,10 @@ READ_NODES: Final = Right(Resource.NODE, Level.READ)
 MANAGE: Final = Right(Resource.ACL, Level.WRITE)
 
 
-def dev_port_methods(assembly: Assembly, rights: DoorRights) -> Handlers:
+def dev_port_methods(process: ProcessContext, rights: DoorRights) -> Handlers:
     """Returns the guarded methods. ``rights`` also detects the ACLs of a cluster that this node has joined."""
-    assert assembly.path is not None
-    marker, handlers = assembly.path / ACL_MARKER, assembly.wiring.handlers
+    assert process.path is not None
+    marker, handlers = process.path / ACL_MARKER, process.wiring.handlers
 
     async def standing(peer: Peer, context: Any) -> Standing:
         return Standing.NO if rights.is_on or await on_disk(marker.exists) else Standing.FOR_NOW
@@ -33,4 +33,4 @@ def dev_port_methods(assembly: Assembly, rights: DoorRights) -> Handlers:
     for path, handler in handlers.methods.items():
         if isinstance(who := rows.get(path), Only) and who.or_token is None and not handler.stream_stream:
             rows[path] = Only(who.peer, READ_NODES if who.peer is Peer.AGENT else MANAGE)
-    return guarded(handlers, Listener.ROLE_DOOR, Judges(standing, DoorRights(assembly, is_known_on=True)), rows)
+    return guarded(handlers, Listener.ROLE_DOOR, Judges(standing, DoorRights(process, is_known_on=True)), rows)

@@ -1,24 +1,22 @@
-"""The doors of a process, and how each recognises its callers (docs/design/doors.md). ``rostra.common.rpc.who_may_call`` says what
-they offer."""
+"""Builds the listeners for other processes and nodes, and decides how each authenticates its callers (docs/design/doors.md).
+``rostra.common.rpc.who_may_call`` lists the methods that each offers."""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 
-from rostra.agent.assembly import Assembly
 from rostra.agent.config.addresses.machine import is_local, is_unspecified
 from rostra.agent.config.network import host_for_agents
 from rostra.agent.config.roles import CLIENT_ROLES
 from rostra.agent.config.values import ALL_ROLES
-from rostra.agent.doors.parts import SERVICES_OF, credentials
-from rostra.agent.doors.rights import DoorRights, ask_catalog
+from rostra.agent.context import ProcessContext, Service
+from rostra.agent.control import Control
 from rostra.agent.process import Door as ProcessDoor
-from rostra.agent.process import Role
 from rostra.agent.tls.connector import CertificateNames
-from rostra.agent.tls.peer_names import PeerNames
+from rostra.agent.tls.credentials import door_credentials
 from rostra.common.model.addresses import host_port
 from rostra.common.rpc.addressee import Recipient
 from rostra.common.rpc.batches.serving import with_batches
@@ -26,13 +24,19 @@ from rostra.common.rpc.channels import VANISHED_S
 from rostra.common.rpc.doors import KEEPALIVE_S, Door
 from rostra.common.rpc.gate import Judges, Standing, guarded
 from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.health import Readiness
 from rostra.common.rpc.hold_time import call_limit_s
 from rostra.common.rpc.rated_methods import with_rates
-from rostra.common.rpc.who_may_call import Listener, Peer
+from rostra.common.rpc.who_may_call import SERVICES_OF, Listener, Peer
 
 if TYPE_CHECKING:
+    from rostra.agent.doors.rights import DoorRights
+    from rostra.agent.tls.peer_names import PeerNames
+    from rostra.catalog.role import CatalogRole
     from rostra.consensus.etcd.role import EtcdRole
     from rostra.consensus.raft.role import ConsensusRole
+    from rostra.consensus.service.engine import Engine
+    from rostra.views.hub import Hub
 
 log = logging.getLogger("rostra.agent")
 
@@ -40,83 +44,87 @@ ROLE_API: Final = "role API"
 ADVICE: Final = "use tls.internal_rpc with verify_incoming and verify_server_hostname"
 ROLE_KEEPALIVE_S: Final = (VANISHED_S, VANISHED_S)
 """For the role door of consensus. A catalog that has moved cannot attach until the stream from its old host has ended."""
+LinkMethods = Callable[[], Handlers] | None
+"""Returns the methods that the catalog serves to linked clusters. None if it runs in another process."""
 
 
-def build_doors(assembly: Assembly) -> list[ProcessDoor]:
-    """Returns the doors in order of start."""
-    settings, wiring = assembly.settings, assembly.wiring
-    here = {f"rostra.v1.{service}": _asking(part) for part in assembly.parts for service in SERVICES_OF.get(part.name, ())}
-    doors: list[ProcessDoor] = []
-    recipient = Recipient(assembly.identity, settings.roles.run, settings.roles.observer)
-    if wiring.is_here("gateway") and settings.ports.grpc > 0:
-        from rostra.agent.doors.public_door import public_door
-
-        doors.append(public_door(assembly, here))
-    has_server_port = wiring.is_here("consensus") and settings.ports.server > 0
-    has_dev_port = bool(settings.roles.dev_addr) and assembly.folder is not None
-    if has_server_port or has_dev_port or settings.roles.grpc_addr:
-        rights = DoorRights(assembly)
-        expected = CertificateNames.of(assembly.identity.datacenter, settings.dns.domain)
-        names, own, members = PeerNames(wiring.certificates, expected), wiring.certificates.internal_rpc, None
-        doors.append(rights)
-        if settings.admission.is_on and own is not None:
-            from rostra.agent.doors.member_check import MemberCheck
-
-            doors.append(members := MemberCheck(own, expected.server, partial(ask_catalog, assembly)))
-
-        def door(listener: Listener, address: str, handlers: Handlers) -> Door:
-            served = _for_agents(assembly, handlers)
-            is_role_door = listener is Listener.ROLE_DOOR
-            for_links = None if is_role_door else cache(partial(_for_links, assembly))
-            marked = None
-            if is_role_door and members is not None:
-                marked = _for_marks(assembly, partial(_may_mark, assembly, names), partial(members.before, listener=listener))
-            return Door(
-                ROLE_API if is_role_door else listener.value,
-                [address],
-                members.before(served, listener, for_links) if members else served,
-                here,
-                credentials(own),
-                is_optional=is_role_door and has_dev_port,
-                keepalive_s=ROLE_KEEPALIVE_S if is_role_door and wiring.is_here("consensus") else KEEPALIVE_S,
-                recipient=recipient if is_role_door else Recipient(assembly.identity, ("gossip", "consensus", "catalog")),
-                marked=marked,
-            )
-
-        if has_server_port:
-            address = host_port(host_for_agents(settings.addresses.bind, settings, assembly.identity), settings.ports.server)
-            doors.append(door(Listener.SERVER_PORT, address, _server_port(assembly, names, rights)))
-        if settings.roles.grpc_addr:
-            doors.append(door(Listener.ROLE_DOOR, settings.roles.grpc_addr, _role_door_on_tcp(assembly, names, rights)))
-        if has_dev_port:
-            from rostra.agent.doors.dev_port import dev_port_methods
-
-            doors.append(door(Listener.ROLE_DOOR, settings.roles.dev_addr, dev_port_methods(assembly, rights)))
-    if assembly.folder is not None:
-        sockets = [assembly.folder.socket(role) for role in settings.roles.run]
-        marked = _for_marks(assembly, lambda context: True)  # the file mode protects the sockets
-        doors.append(Door(ROLE_API, sockets, _for_agents(assembly, wiring.handlers), here, recipient=recipient, marked=marked))
-    if settings.telemetry.metrics_addr:
+def build_doors(
+    process: ProcessContext,
+    control: Control,
+    readiness: Readiness,
+    consensus: Service[ConsensusRole | EtcdRole] | None,
+    catalog: Service[CatalogRole] | None,
+    hub: Hub | None,
+) -> Iterator[ProcessDoor]:
+    """Yields the listeners in order of start: the TCP ports, the sockets in the data directory, and the metrics port."""
+    settings, roles = process.settings, process.settings.roles
+    link_methods = cache(partial(catalog.role.link_methods, catalog.handlers, settings.limits.max_link_calls)) if catalog else None
+    if consensus or roles.dev_addr or roles.grpc_addr:
+        yield from _tcp_doors(process, control, readiness, consensus, catalog, link_methods)
+    if process.folder is not None:
+        sockets = [process.folder.socket(role) for role in roles.run]
+        marked = _for_marks(process, link_methods, lambda context: True)  # the file mode protects the sockets
+        recipient = Recipient(process.identity, roles.run, roles.observer)
+        yield Door(ROLE_API, sockets, _for_agents(process, process.wiring.handlers), readiness, recipient=recipient, marked=marked)
+    if address := settings.telemetry.metrics_addr:
         from rostra.agent.node.metrics_port import MetricsPort
 
-        is_whole = settings.roles.is_replica or all(map(wiring.is_here, ALL_ROLES if assembly.identity.server else CLIENT_ROLES))
-        doors.append(
-            MetricsPort(
-                settings.telemetry.metrics_addr,
-                assembly.parts,
-                assembly.control.node,
-                assembly.engine,
-                may_share=not is_whole,
-                disconnection=partial(_disconnection, assembly),
-            )
+        is_whole = roles.is_replica or all(map(process.wiring.is_here, ALL_ROLES if process.identity.server else CLIENT_ROLES))
+        engine = consensus.role.consensus if consensus else None
+        disconnection = partial(_disconnection, control, hub, engine)
+        yield MetricsPort(address, control.node.own.parts, control.node, engine, may_share=not is_whole, disconnection=disconnection)
+
+
+def _tcp_doors(
+    process: ProcessContext,
+    control: Control,
+    readiness: Readiness,
+    consensus: Service[ConsensusRole | EtcdRole] | None,
+    catalog: Service[CatalogRole] | None,
+    link_methods: LinkMethods,
+) -> Iterator[ProcessDoor]:
+    """Yields the server port, ``-grpc-addr`` and the port of ``-dev``, after the checks that they share."""
+    from rostra.agent.doors.rights import DoorRights, ask_catalog
+    from rostra.agent.tls.peer_names import PeerNames
+
+    settings, roles, identity = process.settings, process.settings.roles, process.identity
+    expected = CertificateNames.of(identity.datacenter, settings.dns.domain)
+    names, own, members = PeerNames(process.wiring.certificates, expected), process.wiring.certificates.internal_rpc, None
+    yield (rights := DoorRights(process, lambda: bool(catalog and catalog.role.access.refusal)))
+    if settings.admission.is_on and own is not None:
+        from rostra.agent.doors.member_check import MemberCheck
+
+        yield (members := MemberCheck(own, expected.server, partial(ask_catalog, process)))
+    if consensus and settings.ports.server > 0:
+        address = host_port(host_for_agents(settings.addresses.bind, settings, identity), settings.ports.server)
+        served = _for_agents(process, _server_port(process, control, consensus.role, names, rights))
+        if members is not None:
+            served = members.before(served, Listener.SERVER_PORT, cache(partial(_for_links, process, link_methods)))
+        recipient = Recipient(identity, ("gossip", "consensus", "catalog"))
+        yield Door(Listener.SERVER_PORT.value, [address], served, readiness, door_credentials(own), recipient=recipient)
+    role_ports = {roles.grpc_addr: _role_door_on_tcp(process, names, rights)} if roles.grpc_addr else {}
+    if has_dev_port := bool(roles.dev_addr) and process.folder is not None:
+        from rostra.agent.doors.dev_port import dev_port_methods
+
+        role_ports[roles.dev_addr] = dev_port_methods(process, rights)
+    guard = partial(members.before, listener=Listener.ROLE_DOOR) if members else None
+    for address, handlers in role_ports.items():
+        yield Door(
+            ROLE_API,
+            [address],
+            guard(_for_agents(process, handlers)) if guard else _for_agents(process, handlers),
+            readiness,
+            door_credentials(own),
+            is_optional=has_dev_port,
+            keepalive_s=ROLE_KEEPALIVE_S if consensus else KEEPALIVE_S,
+            recipient=Recipient(identity, roles.run, roles.observer),
+            marked=_for_marks(process, link_methods, partial(_may_mark, process, names), guard) if guard else None,
         )
-    return doors
 
 
-def _disconnection(assembly: Assembly) -> str:
+def _disconnection(control: Control, hub: Hub | None, engine: Engine | None) -> str:
     """Returns why ``/health/connected`` fails in a ready process, or an empty string."""
-    hub, engine = assembly.hub, assembly.engine
-    if assembly.control.is_leaving:
+    if control.is_leaving:
         return "this node is leaving the cluster"
     if hub is not None:
         hub.use()  # an idle hub gets few reports, and would notice a partition late
@@ -124,30 +132,27 @@ def _disconnection(assembly: Assembly) -> str:
     return "no cluster leader" if engine is not None and not engine.leadership.leader_address else ""
 
 
-def _asking(part: Role) -> Callable[[], bool]:
-    return lambda: part.ready
-
-
-def _server_port(assembly: Assembly, names: PeerNames, rights: DoorRights) -> Handlers:
-    """Port 8300. Requests for a catalog in another process are forwarded, so that client agents find a catalog on every server."""
+def _server_port(
+    process: ProcessContext, control: Control, consensus: ConsensusRole | EtcdRole, names: PeerNames, rights: DoorRights
+) -> Handlers:
+    """Returns the methods of port 8300. Calls for a catalog in another process are forwarded, so every server offers one."""
     from rostra.agent.doors.operators_servicer import OperatorsByCatalog
     from rostra.agent.node.server_roles import ServerRoles
     from rostra.v1 import consensus_pb2_grpc, processes_pb2_grpc
 
-    settings, wiring = assembly.settings, assembly.wiring
-    tickets = cast("ConsensusRole | EtcdRole", next(part for part in assembly.parts if part.name == "consensus")).ticket_check
+    settings, wiring = process.settings, process.wiring
     handlers, for_tokens = Handlers(), Handlers()
     if not wiring.is_here("catalog") and wiring.addresses("catalog"):
         from rostra.common.rpc.forward import forward
 
-        limit_s = call_limit_s(assembly.settings.server.rpc_hold_timeout_s)
+        limit_s = call_limit_s(process.settings.server.rpc_hold_timeout_s)
         handlers.merge(forward(SERVICES_OF["catalog"], wiring.channel("catalog"), limit_s))
     if not wiring.is_here("gossip"):  # replicas read the members here
         from rostra.common.rpc.forward import forward
 
         handlers.merge(forward(SERVICES_OF["gossip"], wiring.channel("gossip")))
     handlers.merge(wiring.handlers)
-    handlers.add(processes_pb2_grpc.add_RoleServiceServicer_to_server, ServerRoles(assembly.identity, assembly.control.node.listed))
+    handlers.add(processes_pb2_grpc.add_RoleServiceServicer_to_server, ServerRoles(process.identity, control.node.listed))
     operators = OperatorsByCatalog(wiring.channel("catalog"))  # type: ignore[abstract] # only the methods for tokens
     for_tokens.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, operators)
 
@@ -155,7 +160,7 @@ def _server_port(assembly: Assembly, names: PeerNames, rights: DoorRights) -> Ha
         if names.can_tell:
             return Standing.YES if names.proves(peer, context.auth_context()) else Standing.NO
         if rights.is_on:
-            return await tickets.standing(context)
+            return await consensus.ticket_check.standing(context)
         return Standing.FOR_NOW if rights.may_change else Standing.YES
 
     if settings.acl.enabled and not names.can_tell:
@@ -167,61 +172,63 @@ def _server_port(assembly: Assembly, names: PeerNames, rights: DoorRights) -> Ha
     return guarded(handlers, Listener.SERVER_PORT, Judges(standing, rights, for_tokens))
 
 
-def _role_door_on_tcp(assembly: Assembly, names: PeerNames, rights: DoorRights) -> Handlers:
-    """``-grpc-addr``. The roles that call it have no tickets, so only certificates can tell them from strangers."""
-    address = assembly.settings.roles.grpc_addr
+def _role_door_on_tcp(process: ProcessContext, names: PeerNames, rights: DoorRights) -> Handlers:
+    """Returns the methods of ``-grpc-addr``. Its callers have no tickets, so only certificates can authenticate them."""
+    address = process.settings.roles.grpc_addr
 
     async def standing(peer: Peer, context: Any) -> Standing:
-        if peer is Peer.GOSSIP_MEMBER and assembly.settings.admission.is_on:
+        if peer is Peer.GOSSIP_MEMBER and process.settings.admission.is_on:
             properties = context.auth_context()
             return Standing.YES if names.proves(Peer.NODE, properties) or names.has_own_key(properties) else Standing.NO
-        if assembly.settings.admission.node_key and peer is not Peer.AGENT:  # with a stolen CA, anyone has a server's certificate
+        if process.settings.admission.node_key and peer is not Peer.AGENT:  # with a stolen CA, anyone has a server's certificate
             return Standing.YES if names.has_own_key(context.auth_context()) else Standing.NO
         return Standing.YES if not names.can_tell or names.proves(peer, context.auth_context()) else Standing.NO
 
     host = address.rpartition(":")[0].strip("[]")
-    has_unjudged = assembly.wiring.is_here("consensus") or assembly.wiring.is_here("gossip")
-    if assembly.settings.acl.enabled and has_unjudged and not names.can_tell and (not is_local(host) or is_unspecified(host)):
+    has_unjudged = process.wiring.is_here("consensus") or process.wiring.is_here("gossip")
+    if process.settings.acl.enabled and has_unjudged and not names.can_tell and (not is_local(host) or is_unspecified(host)):
         log.warning(
             "access control does not protect consensus and gossip at the port of -grpc-addr: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
-    return guarded(assembly.wiring.handlers, Listener.ROLE_DOOR, Judges(standing, rights))
+    return guarded(process.wiring.handlers, Listener.ROLE_DOOR, Judges(standing, rights))
 
 
-def _for_links(assembly: Assembly) -> Handlers:
+def _for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:
     """The methods that the server port serves to linked clusters."""
     from rostra.agent.doors.link_calls import forwarding_marks
 
-    if assembly.link_methods is not None:
-        methods = assembly.link_methods()
+    if link_methods is not None:
+        methods = link_methods()
     else:
-        methods = forwarding_marks(assembly.wiring.channel("catalog"), call_limit_s(assembly.settings.server.rpc_hold_timeout_s))
-    return with_rates(methods, assembly.rates, for_clients=False)
+        methods = forwarding_marks(process.wiring.channel("catalog"), call_limit_s(process.settings.server.rpc_hold_timeout_s))
+    return with_rates(methods, process.rates, for_clients=False)
 
 
 def _for_marks(
-    assembly: Assembly, may_mark: Callable[[Any], bool], guard: Callable[[Handlers], Handlers] = lambda methods: methods
-) -> Callable[[], Handlers] | None:
+    process: ProcessContext,
+    link_methods: LinkMethods,
+    may_mark: Callable[[Any], bool],
+    guard: Callable[[Handlers], Handlers] = lambda methods: methods,
+) -> LinkMethods:
     """The methods of a role door for the calls of links that a server port forwards. They are built at the first such call."""
-    link_methods = assembly.link_methods
     if link_methods is None:
         return None
 
     def build() -> Handlers:
         from rostra.agent.doors.link_calls import taking_marks
 
-        return guard(taking_marks(with_rates(link_methods(), assembly.rates, for_clients=False), may_mark))
+        return guard(taking_marks(with_rates(link_methods(), process.rates, for_clients=False), may_mark))
 
     return cache(build)
 
 
-def _may_mark(assembly: Assembly, names: PeerNames, context: Any) -> bool:
+def _may_mark(process: ProcessContext, names: PeerNames, context: Any) -> bool:
     """Whether the caller of a role door on TCP is a server."""
     properties = context.auth_context()
-    return names.has_own_key(properties) if assembly.settings.admission.node_key else names.proves(Peer.SERVER, properties)
+    return names.has_own_key(properties) if process.settings.admission.node_key else names.proves(Peer.SERVER, properties)
 
 
-def _for_agents(assembly: Assembly, handlers: Handlers) -> Handlers:
+def _for_agents(process: ProcessContext, handlers: Handlers) -> Handlers:
     """The methods behind the rate limits. Those of the catalog can also be called in batches."""
-    return with_batches(with_rates(handlers, assembly.rates, for_clients=False), {f"rostra.v1.{name}" for name in SERVICES_OF["catalog"]})
+    return with_batches(with_rates(handlers, process.rates, for_clients=False), {f"rostra.v1.{name}" for name in SERVICES_OF["catalog"]})

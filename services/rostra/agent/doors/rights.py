@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from grpc import aio
 
-from rostra.agent.assembly import Assembly
+from rostra.agent.context import ProcessContext
 from rostra.common.access.levels import Resource
 from rostra.common.access.modes import AccessMode
 from rostra.common.access.questions import Question
@@ -37,9 +37,9 @@ NOTE: Final = "catalog-has-acl"
 OFF_THERE: Final = "Permission denied: the catalog has no access control, and this process has"
 
 
-async def ask_catalog(assembly: Assembly, ask: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
+async def ask_catalog(process: ProcessContext, ask: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
     """Asks the catalog of this node, or else the servers that gossip shows."""
-    wiring, datacenter = assembly.wiring, assembly.identity.datacenter
+    wiring, datacenter = process.wiring, process.identity.datacenter
     if wiring.reaches("catalog"):
         return await ask(wiring.channel("catalog"))
 
@@ -47,7 +47,7 @@ async def ask_catalog(assembly: Assembly, ask: Callable[[aio.Channel], Awaitable
         async with wiring.connector.connect(address) as channel:
             return await ask(channel)
 
-    members, _ = await assembly.gossip().list_members("lan", MemberStatus.ALIVE)
+    members, _ = await process.gossip().list_members("lan", MemberStatus.ALIVE)
     addresses = [server_address(member) for member in members if is_server(member.tags, datacenter)]
     return await ask_in_turn(addresses, ask_at, NoServers())
 
@@ -56,21 +56,22 @@ class DoorRights:
     """Implements ``TokenRights``. Access control is on if this process or its catalog has it, so that a consensus process without the
     ``acl`` block does not open the cluster. Such a process watches its catalog between ``start`` and ``stop``."""
 
-    def __init__(self, assembly: Assembly, *, is_known_on: bool = False) -> None:
-        self._assembly = assembly
-        self._acl = assembly.settings.acl
+    def __init__(self, process: ProcessContext, is_catalog_closed: Callable[[], bool] = bool, *, is_known_on: bool = False) -> None:
+        self._is_catalog_closed = is_catalog_closed
+        self._process = process
+        self._acl = process.settings.acl
         self._watch: asyncio.Task[None] | None = None
-        wiring = assembly.wiring
+        wiring = process.wiring
         self._is_on = is_known_on or self._acl.enabled
         self.may_change = not self._is_on and wiring.is_here("consensus") and not wiring.is_here("catalog") and wiring.reaches("catalog")
-        self._note = assembly.path / NOTE if assembly.path is not None else None
+        self._note = process.path / NOTE if process.path is not None else None
         if self.may_change and self._note is not None:
             self._is_on = self._note.exists()
         self._has_note = self._is_on
 
     @property
     def is_on(self) -> bool:
-        return self._is_on or self._assembly.is_catalog_closed()
+        return self._is_on or self._is_catalog_closed()
 
     async def start(self) -> None:
         if self.may_change:
@@ -85,10 +86,10 @@ class DoorRights:
         """As ``TokenRights.require``."""
         if (self._acl.enabled and self._acl.report_only) or (self.may_change and not self.is_on):
             return
-        name = self._assembly.identity.name if right.resource is Resource.AGENT else ""
+        name = self._process.identity.name if right.resource is Resource.AGENT else ""
         question = Question(right.resource, right.level, name, is_prefix=right.resource is Resource.NODE)
         try:
-            accessor_id, verdicts = await ask_catalog(self._assembly, lambda channel: AccessClient(channel).explain([question]))
+            accessor_id, verdicts = await ask_catalog(self._process, lambda channel: AccessClient(channel).explain([question]))
         except Unsupported:
             if self.is_on:
                 raise PermissionDenied(OFF_THERE) from None
@@ -121,12 +122,12 @@ class DoorRights:
             await stream.receive()
 
     def _catalog(self) -> CatalogStreamClient:
-        return CatalogStreamClient(self._assembly.wiring.channel("catalog"), self._assembly.identity, "consensus")
+        return CatalogStreamClient(self._process.wiring.channel("catalog"), self._process.identity, "consensus")
 
     async def _look(self) -> None:
         """Only a catalog with access control has this method. While the catalog is silent, its last answer counts."""
         try:
-            await AccessReplicationClient(self._assembly.wiring.channel("catalog")).status(LOOK_S)
+            await AccessReplicationClient(self._process.wiring.channel("catalog")).status(LOOK_S)
         except Unsupported:
             with contextlib.suppress(RostraError):  # a catalog that lacks the block beside servers that have it is closed
                 async with self._catalog().write() as stream:

@@ -10,9 +10,10 @@ from typing import Final
 import grpc
 from grpc import aio
 
-from rostra.agent.assembly import Assembly
 from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.config.network import announced_host
+from rostra.agent.context import ProcessContext
+from rostra.agent.node.node import Node
 from rostra.common.beats import next_beat
 from rostra.common.model.addresses import host_port, same_host
 from rostra.common.model.lag import Lag
@@ -23,6 +24,7 @@ from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.closed_connections import has_open_connections
 from rostra.common.rpc.targets import UNIX
+from rostra.consensus.service.engine import Engine
 from rostra.consensus.service.stalls import ANNOUNCED_PORT
 from rostra.errors import FOR_CLIENTS, RostraError
 from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
@@ -41,13 +43,13 @@ class AnnouncedPort(Part):
 
     name = "announced port"
 
-    def __init__(self, assembly: Assembly) -> None:
-        assert assembly.engine is not None
-        self._assembly = assembly
-        self._engine = assembly.engine
-        self._settings = assembly.settings
-        self._identity = assembly.identity
-        self._gossip = assembly.gossip()
+    def __init__(self, process: ProcessContext, node: Node, engine: Engine) -> None:
+        self._node = node
+        self._process = process
+        self._engine = engine
+        self._settings = process.settings
+        self._identity = process.identity
+        self._gossip = process.gossip()
         self._host = announced_host(self._settings, self._identity)
         self._own_address = host_port(self._host, self._settings.ports.server)
         self._announced = self._own_address
@@ -82,7 +84,7 @@ class AnnouncedPort(Part):
                 self._lag = None
             self._engine.state_machines.link_faults[self.name] = {} if self._lag is None else {ANNOUNCED_PORT: None}
             is_waiting = self._lag is not None and not self._has_read
-            self._assembly.control.node.own.waits_for = f"no read through its announced port has succeeded. {fault}" if is_waiting else ""
+            self._node.own.waits_for = f"no read through its announced port has succeeded. {fault}" if is_waiting else ""
             await next_beat(AGAIN_S if fault or self._is_moving() else READ_S)
 
     async def stop(self) -> None:
@@ -99,7 +101,7 @@ class AnnouncedPort(Part):
 
     async def _fault(self) -> str:
         """Reads once. Returns why that has failed, with the flag to check; empty after a success."""
-        wiring, address = self._assembly.wiring, self._announced
+        wiring, address = self._process.wiring, self._announced
         if not self._identity.server:
             return "Gossip announces this node as a client: start it with -server"
         if address not in self._channels:
@@ -127,7 +129,7 @@ class AnnouncedPort(Part):
 
     def _is_catalog_expected(self) -> bool:
         """False while the list of processes says that no catalog runs. That list then names the cause."""
-        catalogs = [each for each in self._assembly.control.node.listed() if "catalog" in each.roles]
+        catalogs = [each for each in self._node.listed() if "catalog" in each.roles]
         ended = (ProcessState.DOWN.value, ProcessState.STOPPED.value)
         return not catalogs or any(each.has_started and each.state not in ended for each in catalogs)
 

@@ -11,13 +11,12 @@ import logging
 import math
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.agent.assembly import Assembly
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.housekeeping import next_round
@@ -35,6 +34,10 @@ from rostra.common.rpc.addressee import describe_node
 from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.targets import host_name
 from rostra.errors import PermissionDenied, RostraError, Unavailable, Unsupported
+
+if TYPE_CHECKING:
+    from rostra.agent.upstream.members import ServersByGossip
+    from rostra.consensus.service.engine import Engine
 
 log = logging.getLogger("rostra.agent")
 
@@ -69,7 +72,6 @@ class NodeIdentity(Part):
 
     name = "identity"
     _facts: NodeFacts
-    _assembly: Assembly
 
     def __init__(self, loaded: Loaded, wiring: Wiring, folder: Path | None) -> None:
         self.has_changed = False
@@ -124,11 +126,11 @@ class NodeIdentity(Part):
         self._is_confirmed = True
         return self._facts
 
-    def follow(self, assembly: Assembly) -> None:
-        """Takes the roles when they are built."""
-        self._assembly = assembly
-        if assembly.servers_by_gossip is not None and self._facts.servers:
-            assembly.servers_by_gossip.recall(self._facts.servers)
+    def follow(self, tokens: AgentTokens | None, servers: ServersByGossip | None, engine: Engine | None) -> None:
+        """Sets the sources of the facts to store, once they are built."""
+        self._sources = tokens, servers, engine
+        if servers is not None and self._facts.servers:
+            servers.recall(self._facts.servers)
 
     async def run(self) -> None:
         """Returns, which stops the process, if the facts have changed."""
@@ -206,7 +208,7 @@ class NodeIdentity(Part):
         return not acl.enabled or bool(acl.tokens.default or (acl.tokens.dns and self._settings.roles.run == ("dns",)))
 
     async def _store(self) -> None:
-        tokens, servers, engine = self._assembly.tokens, self._assembly.servers_by_gossip, self._assembly.engine
+        tokens, servers, engine = self._sources
         facts = replace(
             self._facts,
             token_slots=() if tokens is None else tuple(sorted(tokens.set_by_api)),

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from rostra.agent.assembly import Assembly
 from rostra.agent.config.roles import NEEDS, WANTS
+from rostra.agent.context import ProcessContext
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout.identity import ANSWER_S, WARN_S
+from rostra.agent.node.node import Node
 from rostra.agent.node.roster import tcp_address
 from rostra.agent.vitals import PATIENCE_S
 from rostra.common.disk_threads import on_disk
@@ -22,28 +24,34 @@ from rostra.common.rpc.health import is_serving
 from rostra.errors import RostraError
 from rostra.v1.processes_pb2 import NodeProcess
 
+if TYPE_CHECKING:
+    from rostra.consensus.service.engine import Engine
+    from rostra.views.hub import Hub
+
 log = logging.getLogger("rostra.agent")
 
 
 class MissingFlags(Part):
-    """Looks for each role that this process calls, until it has answered once. ``given`` has the configured keys."""
+    """Looks for each role that this process calls, until it has answered once."""
 
     name = "missing flags"
 
-    def __init__(self, assembly: Assembly, given: Collection[str]) -> None:
-        self._assembly = assembly
-        self._given = given
-        run = assembly.settings.roles.run
+    def __init__(self, process: ProcessContext, node: Node, engine: Engine | None, hub: Hub | None) -> None:
+        self._process = process
+        self._node = node
+        self._engine = engine
+        self._hub = hub
+        run = process.settings.roles.run
         called = {other for role in run for other in (*NEEDS[role], *WANTS.get(role, ()))} - {"gossip", *run}
-        if not assembly.identity.server:
+        if not process.identity.server:
             called.discard("consensus")
-        self._sought = {role: "" for role in sorted(called) if assembly.wiring.addresses(role)}
+        self._sought = {role: "" for role in sorted(called) if process.wiring.addresses(role)}
         """The roles that have not answered yet, each with the last error."""
 
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
         warn_at = clock() + PATIENCE_S
-        if self._assembly.wiring.is_here("consensus") and not self._assembly.identity.server:
+        if self._process.wiring.is_here("consensus") and not self._process.identity.server:
             log.warning("this node is not a server", extra={"advice": "start its gossip process with -server"})
         announced: set[str] = set()
         while self._sought or self._lacks_cluster():
@@ -60,47 +68,45 @@ class MissingFlags(Part):
 
     def _expected(self) -> list[str]:
         """Returns the sought roles, except a local role that is not deployed."""
-        assembly = self._assembly
-        has_local = not assembly.settings.roles.may_lack_local or any("local" in each.roles for each in assembly.control.node.listed())
+        has_local = not self._process.settings.roles.may_lack_local or any("local" in each.roles for each in self._node.listed())
         return [role for role in self._sought if role != "local" or has_local]
 
     def _how_to_reach(self, role: str) -> str:
-        if self._assembly.settings.roles.dev_dir:
+        if self._process.settings.roles.dev_dir:
             return f"run rostra {role} -dev"
-        other = _running(self._assembly.control.node.listed()).get(role)
+        other = _running(self._node.listed()).get(role)
         return _advice(role, other if other is not None and other.has_started else None)
 
     async def _seek(self, role: str) -> None:
-        assembly = self._assembly
+        process = self._process
         try:
-            await answer_of(is_serving(assembly.wiring.channel(role), timeout_s=ANSWER_S))
+            await answer_of(is_serving(process.wiring.channel(role), timeout_s=ANSWER_S))
         except RostraError as error:
             self._sought[role] = str(error)
         else:
             del self._sought[role]
             return
-        if role == "catalog" and assembly.hub is not None and assembly.hub.ready:  # at another of its addresses
+        if role == "catalog" and self._hub is not None and self._hub.ready:  # at another of its addresses
             del self._sought[role]
-        elif f"upstreams.{role}" not in self._given and assembly.path is not None:
-            processes = assembly.control.node.listed()
+        elif f"upstreams.{role}" not in process.reloader.loaded.given and process.path is not None:
+            processes = self._node.listed()
             other = _running(processes).get(role)
-            if other is not None and self._cannot_work(role, processes) and not await on_disk(_has_run_in, assembly.path, role):
+            if other is not None and self._cannot_work(role, processes) and not await on_disk(_has_run_in, process.path, role):
                 raise RostraError(f"-{role} is missing: {role} runs on {other.host} with another data directory. {_advice(role, other)}")
 
     def _cannot_work(self, role: str, processes: Sequence[NodeProcess]) -> bool:
         """Only a catalog without consensus is of no use at all. Other processes work in part, and programs for version 0.5 may rely on
         that. So they end only on a server whose consensus has its own host, which that version does not have."""
-        run = self._assembly.settings.roles.run
+        run = self._process.settings.roles.run
         if role == "consensus":
             return "catalog" in run
         consensus = _running(processes).get("consensus")
         host = "" if consensus is None else reachable_ip(consensus.advertise_address)
-        return role == "catalog" and bool(host) and not same_host(host, self._assembly.identity.address)
+        return role == "catalog" and bool(host) and not same_host(host, self._process.identity.address)
 
     def _lacks_cluster(self) -> bool:
-        assembly = self._assembly
-        is_raft_apart = not assembly.settings.etcd.is_on and not assembly.wiring.is_here("gossip")
-        return is_raft_apart and assembly.engine is not None and not assembly.engine.view.cluster_id
+        is_raft_apart = not self._process.settings.etcd.is_on and not self._process.wiring.is_here("gossip")
+        return is_raft_apart and self._engine is not None and not self._engine.view.cluster_id
 
     def _warn(self) -> None:
         for role in self._expected():

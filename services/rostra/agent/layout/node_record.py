@@ -7,11 +7,13 @@ with its own token (docs/design/admission.md#members).
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Final
 
 from grpc import aio
 
-from rostra.agent.assembly import Assembly
+from rostra.agent.context import ProcessContext
+from rostra.agent.control import Control
 from rostra.agent.doors.rights import ask_catalog
 from rostra.agent.housekeeping import ROUND_S
 from rostra.common.model.lag import Lag
@@ -33,35 +35,43 @@ class NodeRecord(Part):
 
     name = "node record"
 
-    def __init__(self, assembly: Assembly) -> None:
-        self._assembly = assembly
+    def __init__(self, process: ProcessContext, control: Control) -> None:
+        self._control = control
+        self._process = process
         self._lag: Lag | None = None
+        self._registered = process.node_record(process.settings)
+        self._reloaded = asyncio.Event()
+        process.reloader.register(process.node_record, apply=lambda _: self._reloaded.set())
 
     def lag(self) -> Lag | None:
         """Returns since when the registration has failed."""
         return self._lag
 
     async def run(self) -> None:
-        tokens = self._assembly.tokens
+        tokens = self._process.tokens
         await asyncio.sleep(ROUND_S)  # a local role may be starting too
         while True:
             started = asyncio.get_running_loop().time()
             try:
                 if self._is_responsible():
                     with acting_for(tokens.for_agent if tokens is not None else ""):
-                        await ask_catalog(self._assembly, self._sync)
+                        await ask_catalog(self._process, self._sync)
             except RostraError as error:
                 self._lag = Lag(self._lag.since if self._lag else started, f"The node cannot register itself: {error}.")
             else:
                 self._lag = None
-            await asyncio.sleep(ROUND_S if self._lag else SYNC_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(ROUND_S if self._lag else SYNC_S):
+                    await self._reloaded.wait()
+            self._reloaded.clear()
 
     def _is_responsible(self) -> bool:
-        control = self._assembly.control
-        return not control.is_leaving and not any("local" in each.roles for each in control.node.listed())
+        return not self._control.is_leaving and not any("local" in each.roles for each in self._control.node.listed())
 
     async def _sync(self, channel: aio.Channel) -> None:
-        catalog, own = CatalogServiceStub(channel), self._assembly.node_record()
+        catalog, own = CatalogServiceStub(channel), self._process.node_record(self._process.reloader.loaded.settings)
         stored = (await answer_of(catalog.ListNodeServices(ListNodeServicesRequest(node=own.name, paged=True), timeout=HOLD_S))).node
-        if (stored.name, stored.id, stored.address) != (own.name, own.id, own.address) and self._is_responsible():
+        differs = own != self._registered or (stored.name, stored.id, stored.address) != (own.name, own.id, own.address)
+        if differs and self._is_responsible():
             await answer_of(catalog.Register(RegisterRequest(registration=Registration(node=node_to_proto(own))), timeout=HOLD_S))
+            self._registered = own

@@ -6,9 +6,11 @@ The streams between roles are opened from one side, so they do not show that the
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from rostra.agent.assembly import Assembly
+from grpc import aio
+
+from rostra.agent.node.node import Node
 from rostra.common.beats import next_beat
 from rostra.common.model.lag import Lag
 from rostra.common.model.processes import ProcessState
@@ -19,6 +21,9 @@ from rostra.errors import RostraError
 from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
+if TYPE_CHECKING:
+    from rostra.consensus.service.engine import Engine
+
 CHECK_S: Final = 1.0
 RESPONSE_S: Final = 2.0
 
@@ -26,15 +31,17 @@ RESPONSE_S: Final = 2.0
 class RoleLink(Part):
     """The connection to ``role``, which is ``consensus`` or ``catalog``."""
 
-    def __init__(self, assembly: Assembly, role: str) -> None:
+    def __init__(self, role: str, channel: aio.Channel, node: Node, engine: Engine | None) -> None:
         self.name = f"link to {role}"
-        self._assembly = assembly
+        self._channel = channel
+        self._node = node
+        self._engine = engine
         self._role = role
         self._lag: Lag | None = None
 
     def lag(self) -> Lag | None:
         """Returns since when calls have failed. None if the role does not run, because the process list reports that."""
-        listed = self._assembly.control.node.listed()
+        listed = self._node.listed()
         runs = any(self._role in each.roles and each.state == ProcessState.RUNNING.value for each in listed)
         return self._lag if runs else None
 
@@ -51,15 +58,14 @@ class RoleLink(Part):
             await next_beat(CHECK_S)
 
     async def _call(self) -> None:
-        channel = self._assembly.wiring.channel(self._role)
         if self._role == "consensus":
-            await ConsensusClient(channel).get_status(RESPONSE_S)
+            await ConsensusClient(self._channel).get_status(RESPONSE_S)
         else:
-            await answer_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
+            await answer_of(CatalogStreamServiceStub(self._channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
 
     def _publish(self) -> None:
         """Consensus forwards the requests of other nodes to the catalog, so the server is unfit without this link."""
-        if (engine := self._assembly.engine) is not None:
+        if (engine := self._engine) is not None:
             from rostra.consensus.service.stalls import CATALOG_LINK
 
             engine.state_machines.link_faults[self.name] = {} if self._lag is None else {CATALOG_LINK: None}

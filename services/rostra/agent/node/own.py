@@ -6,9 +6,9 @@ import asyncio
 import os
 import secrets
 import socket
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from rostra.agent.config import Settings
 from rostra.agent.node.metrics import own_metrics
@@ -35,25 +35,13 @@ LINES_AT_ONCE: Final = 16
 LINE_CHARACTERS: Final = 15_000
 """A longer log line is cut, so that a message stays below the limit of a door."""
 
-
-class OwnControl(Protocol):
-    """What an order can do with this process."""
-
-    @property
-    def roles(self) -> Sequence[Role]: ...
-
-    @property
-    def reload_here(self) -> Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]]: ...
-
-    def stats_here(self) -> Mapping[str, Mapping[str, str]]: ...
-
-    def end(self) -> None: ...
+Reload = Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]]
 
 
 class OwnProcess:
     """``door`` is the socket of this process, if it has one. ``tokens`` is None without the ``acl`` block."""
 
-    def __init__(self, settings: Settings, door: str, control: OwnControl, tokens: AgentTokens | None) -> None:
+    def __init__(self, settings: Settings, door: str, tokens: AgentTokens | None, *, reload: Reload, stop: Callable[[], None]) -> None:
         self.id = secrets.token_hex(8)
         run = [OBSERVER if role == "catalog" and settings.roles.observer else role for role in settings.roles.run]
         self.roles = sorted(run, key=ROLES.index)
@@ -65,15 +53,32 @@ class OwnProcess:
         self.waits_for = ""
         """Why the process is of no use yet, although its roles are ready."""
         self.disk: ProcessDisk | None = None
-        self._run = settings.roles.run
+        self.parts: Sequence[Role] = ()
+        self._services: Sequence[Role] = ()
         self._address = settings.roles.grpc_addr or door or _address_for_clients(settings)
         self._addresses = settings.addresses
         self._host = socket.gethostname()
-        self._control = control
+        self._reload = reload
+        self._stop = stop
         self._stay_s: float | None = None
 
+    def attach(self, services: Sequence[Role], parts: Sequence[Role]) -> None:
+        """Sets what this process runs, once it is built. ``parts`` includes the services."""
+        self._services, self.parts = services, parts
+
+    def unready_parts(self) -> list[str]:
+        return [part.name for part in self.parts if not part.ready]
+
+    def stats(self) -> dict[str, dict[str, str]]:
+        """Returns this process's figures for ``rostra info``."""
+        groups: dict[str, dict[str, str]] = {}
+        for part in self.parts:
+            for group, numbers in part.stats().items():
+                groups.setdefault(group, {}).update(numbers)
+        return groups
+
     def describe(self) -> NodeProcess:
-        waiting = [part.name for part in self._control.roles if part.name in self._run and not part.ready] if self.started.is_set() else []
+        waiting = [part.name for part in self._services if not part.ready] if self.started.is_set() else []
         reason = f"not ready: {', '.join(waiting)}" if waiting else "" if self.started.is_set() else "it starts"
         reason = "; ".join(filter(None, (reason, self.waits_for[:MAX_REASON_CHARACTERS])))
         process = NodeProcess(
@@ -109,7 +114,7 @@ class OwnProcess:
     def gossip_has_ended(self) -> None:
         """Ends this process too if the node leaves."""
         if self._stay_s is not None:
-            asyncio.get_running_loop().call_later(self._stay_s, self._control.end)
+            asyncio.get_running_loop().call_later(self._stay_s, self._stop)
 
     async def outcomes(self, order: ProcessOrder) -> AsyncGenerator[OrderOutcome, None]:
         """Carries out an order. Only one for logs has more than one outcome."""
@@ -127,7 +132,7 @@ class OwnProcess:
         match order.WhichOneof("kind"):
             case "reload":
                 await self.started.wait()
-                applied, needs_restart = await self._control.reload_here()
+                applied, needs_restart = await self._reload()
                 return OrderOutcome(reload=ReloadResponse(applied=applied, needs_restart=needs_restart))
             case "token" if self.tokens is not None:
                 await self.tokens.follow(order.token.type, order.token.secret)
@@ -136,14 +141,14 @@ class OwnProcess:
                     raise Unsupported("it lacks the acl block")
             case "stats":
                 await self.started.wait()
-                return OrderOutcome(stats={group: StatGroup(values=values) for group, values in self._control.stats_here().items()})
+                return OrderOutcome(stats={group: StatGroup(values=values) for group, values in self.stats().items()})
             case "metrics":
                 await take_turn("metrics of the process")
                 return own_metrics()
             case "leaving_ms":
                 self._stay_s = order.leaving_ms / 1000
             case "stop":
-                asyncio.get_running_loop().call_later(LAST_ANSWER_S, self._control.end)
+                asyncio.get_running_loop().call_later(LAST_ANSWER_S, self._stop)
             case _:
                 raise Unsupported("its version does not know this order")
         return OrderOutcome()

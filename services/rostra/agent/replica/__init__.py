@@ -3,9 +3,6 @@
 ``folder``           the temporary folder for its certificate and token
 ``servers``          finds the servers by ``-servers``, then by their member list
 ``gossip_servicer``  GossipService, read from a server
-``agent_servicer``   AgentService and EventService: describes the process, and passes services and checks to the servers
-``client_address``   the address that selects a client's virtual node
-``sessions``         gRPC sessions on virtual nodes
 ``reports``          tells the leader that the replica is connected
 ``readiness``        when a balancer may send requests, and the time for which they are still answered after SIGTERM
 """

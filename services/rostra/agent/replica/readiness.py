@@ -10,7 +10,6 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from rostra.agent.process import Role
 from rostra.agent.replica.servers import ServersOfReplica
 from rostra.common.model.admission import AWAITS_RESTORE
 from rostra.common.part import Part
@@ -27,19 +26,16 @@ REPEAT_S: Final = 30.0
 
 
 class Readiness(Part):
-    """``parts`` are those of the process. After SIGTERM, ``on_drain`` is called, and the replica still answers for ``drain_s``."""
+    """``unready`` names the parts of the process that are not ready. After SIGTERM, the replica still answers for ``drain_s``."""
 
     name = "replica"
 
-    def __init__(
-        self, hub: Hub, servers: ServersOfReplica, parts: Sequence[Role], datacenter: str, drain_s: float, on_drain: Callable[[], None]
-    ) -> None:
+    def __init__(self, hub: Hub, servers: ServersOfReplica, unready: Callable[[], Sequence[str]], datacenter: str, drain_s: float) -> None:
         self._hub = hub
         self._servers = servers
-        self._parts = parts
+        self._unready = unready
         self._datacenter = datacenter
         self._drain_s = drain_s
-        self._on_drain = on_drain
         self._has_server = False
         self._is_draining = False
 
@@ -58,12 +54,13 @@ class Readiness(Part):
                 with contextlib.suppress(Unavailable):  # the views have left this server
                     await connection.follow(asyncio.Event().wait(), min(Reason))
 
-    async def drain(self) -> None:
+    async def drain(self, on_drain: Callable[[], None] | None) -> None:
         """Becomes unready, and returns when a balancer has had the time to notice."""
         self._is_draining = True
         if self._has_server:
             log.info("draining: not ready, but still answering", extra={"seconds": self._drain_s})
-            self._on_drain()
+            if on_drain is not None:
+                on_drain()
             await asyncio.sleep(self._drain_s)
 
     def _check_datacenter(self, connection: Connection) -> None:
@@ -82,7 +79,7 @@ class Readiness(Part):
             await asyncio.sleep(FIRST_WORD_S)
 
     def _hindrance(self) -> str:
-        waiting = [part.name for part in self._parts if not part.ready]
+        waiting = self._unready()
         if not waiting:
             return ""
         if self._servers.awaits_restore:

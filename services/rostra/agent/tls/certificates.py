@@ -93,12 +93,8 @@ class ProcessCertificates:
             for event, fields in each.notes:
                 log.warning(event, extra=fields)
 
-    def reload(self) -> Sequence[str]:
-        """Reads all files again. Returns the sections that changed. Raises ``ConfigError`` with all problems; then nothing changes."""
-        return self.prepare()()
-
     def prepare(self) -> Callable[[], Sequence[str]]:
-        """Reads the files. Returns a function that applies them and returns the sections that changed. Raises like ``reload``."""
+        """Reads the files. Returns a function that applies them and returns the sections that changed. Raises ``ConfigError``."""
         problems: list[str] = []
         found: list[tuple[Certificates, Material]] = []
         for each in self.all:
@@ -111,7 +107,7 @@ class ProcessCertificates:
         return lambda: self._take(found)
 
     async def follow(self) -> None:
-        """Reads the files of the sections that the agent writes itself, and no others. Raises like ``reload``."""
+        """Reads the files of the sections that the agent writes itself, and no others. Raises ``ConfigError``."""
         found = [(each, await on_disk(each.read)) for each in self.all if each.settings.renews_itself or each.settings.client_authorities]
         if any(material != each.material for each, material in found):
             self._take(found)

@@ -62,3 +62,10 @@ def channel_credentials(material: Material) -> grpc.ChannelCredentials:
 
 def _configuration(material: Material) -> grpc.ServerCertificateConfiguration:
     return grpc.ssl_server_certificate_configuration([(material.key, material.chain)], material.authorities or None)
+
+
+def door_credentials(certificates: Certificates | None) -> grpc.ServerCredentials | None:
+    """Returns the credentials of a door with TLS; None for one without."""
+    if certificates is None:
+        return None
+    return server_credentials(certificates, ask_clients=certificates.settings.verify_incoming)

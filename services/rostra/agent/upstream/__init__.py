@@ -3,6 +3,5 @@
 ``members``          addresses of the servers, from gossip or consensus
 ``datacenters``      names and views of other datacenters
 ``wan_addresses``    translates the addresses in records of other datacenters
-``server_channel``   a channel to the server of the views, through which a client agent forwards calls
 ``judge``            asks the catalog before an operation that goes through gossip
 """

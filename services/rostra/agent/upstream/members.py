@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
-from rostra.common.model.servers import CLUSTER_TAG, cluster_tag, is_rostra_agent, is_server, may_belong_to, server_address
+from rostra.common.model.servers import (
+    CLUSTER_TAG,
+    Leader,
+    RaftSource,
+    cluster_tag,
+    is_rostra_agent,
+    is_server,
+    may_belong_to,
+    server_address,
+)
 from rostra.common.part import Part
 from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members, Settled
 from rostra.common.rpc.channels import Connector
@@ -130,26 +138,6 @@ class ServersByGossip(Part):
 
     def _is_server(self, member: Member) -> bool:
         return is_server(member.tags, self._identity.datacenter) and member.status is not MemberStatus.LEFT
-
-
-class Leader(NamedTuple):
-    """Both fields are empty if no leader is known."""
-
-    name: str = ""
-    address: str = ""
-
-
-class RaftSource(ABC):
-    """The leader and the servers, for ``/v1/status`` and for ConsensusService on the gRPC port."""
-
-    @abstractmethod
-    async def leader(self) -> Leader: ...
-
-    @abstractmethod
-    async def peers(self) -> Sequence[str]: ...
-
-    async def leader_address(self) -> str:
-        return (await self.leader()).address
 
 
 class RaftByGossip(RaftSource):

@@ -85,7 +85,7 @@ class Registry(Servicer):
         new_session: Callable[[Session, bytes], Session],
     ) -> None:
         super().__init__(parts)
-        self._settings = settings
+        self.settings = settings
         self._expiry = expiry
         self._timers = timers
         self._ordered = writes
@@ -170,7 +170,7 @@ class Registry(Servicer):
         return agent_pb2.SetMaintenanceResponse(check_id=check_id)
 
     async def update_ttl(self, call: Call, request: agent_pb2.UpdateTtlRequest) -> agent_pb2.UpdateTtlResponse:
-        status, check_id, settings = messages.requested_status(request), request.check_id, self._settings
+        status, check_id, settings = messages.requested_status(request), request.check_id, self.settings
         with self._auditing_denial(call, Change("set", "check", id=check_id)):
             turn = await self._turn(call, check_id)
             turn.guard.use_check(turn.view, check_id, Level.WRITE)
@@ -212,7 +212,7 @@ class Registry(Servicer):
             self._ordered.check_limits(turn.view, plan)
         except (PermissionDenied, Conflict, BadRequest, Busy) as error:
             raise Unsupported(str(error)) from None
-        if not self._settings.max_nodes:
+        if not self.settings.max_nodes:
             raise Unsupported("agentless.max_nodes is 0")
         for check_id in (*node_checks, *session.service_checks):
             if turn.view.check(check_id) is None:

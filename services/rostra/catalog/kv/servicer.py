@@ -40,7 +40,7 @@ from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.common.tracing.steps import for_each
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.v1 import catalog_stream_pb2, common_pb2, keys_pb2, keys_pb2_grpc
-from rostra.views.keys.progress import ProgressTimer
+from rostra.views.key_progress import ProgressTimer
 
 MAX_KEYS: Final = 1024
 """Most keys in one request."""

@@ -6,7 +6,7 @@ The tags differ from Consul's. So a real Consul agent never uses a rostra server
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple, Protocol
 
 from msgspec import Struct
 
@@ -125,3 +125,24 @@ def tagged_addresses(address: str, wan_address: str = "") -> dict[str, str]:
             tagged[tag] = host
             tagged[f"{tag}_{'ipv6' if ':' in host else 'ipv4'}"] = host
     return tagged
+
+
+class Leader(NamedTuple):
+    """The Raft leader. Both fields are empty if none is known."""
+
+    name: str = ""
+    address: str = ""
+
+
+class RaftSource(Protocol):
+    """The servers of this datacenter, as far as this node knows them without a leader."""
+
+    async def leader(self) -> Leader: ...
+
+    async def leader_address(self) -> str:
+        """``HOST:PORT`` of the leader; empty if none is known."""
+        return (await self.leader()).address
+
+    async def peers(self) -> Sequence[str]:
+        """``HOST:PORT`` of each server in the Raft configuration."""
+        ...

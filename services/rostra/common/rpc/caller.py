@@ -15,7 +15,7 @@ from urllib.parse import unquote
 TOKEN: Final[ContextVar[str]] = ContextVar("token", default="")
 """The secret. Empty: the anonymous token."""
 DEFAULT_TOKEN: Final[ContextVar[str]] = ContextVar("default token", default="")
-"""The secret for a call from outside that has none. The public door sets it (``rostra.agent.doors.default_token``)."""
+"""The secret for a call from outside that has none. The public door sets it (``rostra.gateway.grpc_port.default_token``)."""
 TOKEN_KEY: Final = "x-consul-token"  # noqa: S105 (the name of the metadata)
 
 CLIENT: Final[ContextVar[str]] = ContextVar("client", default="")

@@ -8,6 +8,7 @@ import logging
 import math
 import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from types import SimpleNamespace
 from typing import Any, Final
 
 import grpc
@@ -23,7 +24,7 @@ from rostra.common.rpc.request_lists import count_lists, has_counted_lists
 from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, drop_tracebacks, end_call, grpc_status
 from rostra.common.rpc.time_slices import begin_request
 from rostra.common.tracing.steps import STEP, begin, kind_of
-from rostra.errors import BadRequest, PermissionDenied, RostraError
+from rostra.errors import BadRequest, PermissionDenied, RostraError, Unsupported
 
 log = logging.getLogger("rostra.rpc")
 
@@ -276,3 +277,18 @@ async def abort(service: str, method: str, error: Exception, context: Any, reque
     drop_tracebacks(error)
     del request
     await end_call(context, code, text, trailing)
+
+
+def refusing_the_rest(contract: Any, advice: str, servicer: object = None, **further: object) -> object:
+    """Returns a servicer for a generated ``contract`` module. Methods in neither ``servicer`` nor ``further`` raise ``Unsupported``."""
+
+    async def unary(request: Any, context: Any) -> None:
+        raise Unsupported(advice)
+
+    async def stream(request: Any, context: Any) -> AsyncIterator[None]:
+        await unary(request, context)
+        yield
+
+    methods = [method for service in contract.DESCRIPTOR.services_by_name.values() for method in service.methods]
+    found = {each.name: getattr(servicer, each.name, stream if each.server_streaming else unary) for each in methods}
+    return SimpleNamespace(**found | further)

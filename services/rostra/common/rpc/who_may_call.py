@@ -8,11 +8,35 @@ roles have no column. Their file mode protects them, and they offer everything.
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.rpc.rates import Operation
+
+XDS_SERVICE: Final = "envoy.service.discovery.v3.AggregatedDiscoveryService"
+SERVICES_OF: Final[Mapping[str, Sequence[str]]] = {
+    "gossip": ("GossipService",),
+    "consensus": ("ConsensusService",),
+    "catalog": (
+        "CatalogService",
+        "CatalogStreamService",
+        "SnapshotService",
+        "KeyValueService",
+        "SessionService",
+        "RegistrationService",
+        "AgentlessService",
+        "MaintenanceService",
+        "SecretsService",
+        "LinkService",
+        "QueryService",
+        "ConsoleService",
+        "AclService",
+        "AclReplicationService",
+    ),
+    "local": ("AgentService", "EventService"),
+    "dns": ("DnsService",),
+}
 
 
 class Listener(enum.Enum):
@@ -76,7 +100,7 @@ class Row(NamedTuple):
     server_port: Who | None
     role_door: Who | None
     http: str = ""
-    """The HTTP requests that do or show the same, separated by commas (``rostra.agent.doors.http_counterparts``)."""
+    """The HTTP requests that do or show the same, separated by commas (``rostra.gateway.grpc_port.http_counterparts``)."""
     operation: Operation | None = None
     """None: no rate limit applies. A stream counts once, when it is opened."""
 
@@ -335,7 +359,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "Query": _on_node(Anybody("the agent's token for DNS decides, as on the DNS port"), "GET /dns-query"),
         "Explain": _on_node(Token("node:read, service:read"), "GET /v1/console/instances"),
     },
-    "envoy.service.discovery.v3.AggregatedDiscoveryService": {
+    XDS_SERVICE: {
         "StreamAggregatedResources": _on_node(Token("node:read, service:read"), "GET /v1/health/service/*"),
     },
     "grpc.health.v1.Health": {

@@ -210,7 +210,7 @@ def tapped(level: str, *, as_json: bool, notify: Callable[[], None]) -> Iterator
     finally:
         root.removeHandler(tap)
         tap.close()
-        root.setLevel(before)
+        root.setLevel(min((handler.level for handler in root.handlers), default=before))
 
 
 def log_unconditionally(logger: str, message: str, **fields: object) -> None:
@@ -235,10 +235,9 @@ def configure(
         path = Path(file, "rostra.log") if file.endswith("/") or Path(file).is_dir() else Path(file)
         handlers.append(Output("file", _FileSink(RotatingFile(path, rotate_bytes, rotate_duration_s, rotate_max_files))))
     for handler in handlers:
-        handler.setLevel(LEVELS[level])
         handler.setFormatter(JsonFormatter() if as_json else TextFormatter())
         root.addHandler(handler)
-    root.setLevel(LEVELS[level])
+    set_level(level)
     root.propagate = False
     # No line names these, and to find them out takes a third of the time of a line (Python's logging HOWTO, "Optimization").
     logging._srcfile = None
@@ -334,3 +333,12 @@ class RotatingFile:
 
     def _open(self) -> FileIO:
         return FileIO(str(self._path), "ab", opener=shared_opener(self._mode))
+
+
+def set_level(level: str) -> None:
+    """Sets the level of all outputs. An open monitor keeps its own."""
+    root = logging.getLogger("rostra")
+    for handler in root.handlers:
+        if not isinstance(handler, Tap):
+            handler.setLevel(LEVELS[level])
+    root.setLevel(min(handler.level for handler in root.handlers))

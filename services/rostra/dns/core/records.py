@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import dnslib
 from dnslib.label import DNSBuffer, DNSLabel
 
-from rostra.dns.core.settings import SoaSettings
+from rostra.common.dns_config import SoaSettings
 from rostra.dns.core.wire import CLASS_IN, RRType, pack_name, split_name
 
 _HEAD: Final = struct.Struct("!HHIH")

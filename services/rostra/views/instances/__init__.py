@@ -2,5 +2,4 @@
 
 ``selected``    the encoded instances that a request selects, shared by equal requests
 ``responses``   the messages of a watch, and the page of a list
-``hub_reads``   provides the views at the gRPC port
 """

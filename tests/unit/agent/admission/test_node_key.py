@@ -5,7 +5,6 @@ from __future__ import annotations
 import hmac
 import uuid
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -17,7 +16,6 @@ from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.siblings import Siblings
 from rostra.agent.config import load
-from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
@@ -28,6 +26,7 @@ from rostra.common.model.identity import Identity
 from rostra.common.role_clients.secrets import SecretKind
 from rostra.errors import ConfigError, PermissionDenied, RostraError
 from rostra.v1.processes_pb2 import NodeProcess
+from tests.support.builders import own_process
 
 from .site import NAMES, new_file, site_in
 
@@ -175,6 +174,6 @@ async def test_a_newcomer_stores_the_admission_ports(site):
 
 def test_the_role_local_is_not_missed_before_it_has_ever_run():
     for flags in ([KEY], []):
-        own = OwnProcess(loaded(*flags, "-node=s1", *BEGINS, "-roles=gossip").settings, "", SimpleNamespace(roles=()), None)
+        own = own_process(loaded(*flags, "-node=s1", *BEGINS, "-roles=gossip").settings)
         relay = Relay(own, None, None, None, Identity("s1", "id", "dc1", server=True))
         assert "local" not in [each.name for each in relay.processes()]

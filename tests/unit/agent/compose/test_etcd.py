@@ -83,7 +83,7 @@ def test_files_that_cannot_be_used_are_named(tmp_path: Path) -> None:
 
 @pytest.mark.ci
 def test_an_agent_on_raft_imports_nothing_of_etcd() -> None:
-    built = ("answering", "catalog", "composition")
+    built = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
     modules = ", ".join(["rostra.agent.main", "rostra.consensus.raft.role", *(f"rostra.agent.compose.{each}" for each in built)])
     script = f"import sys, {modules}; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.agent.compose.pools import pool_configs
+from rostra.agent.compose.gossip import pool_configs
 from rostra.agent.config.load import load
 from rostra.common.backup.schedule import OUTDATED, BackupReport, report_in
 from rostra.common.model.identity import Identity

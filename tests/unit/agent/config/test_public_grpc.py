@@ -10,7 +10,7 @@ import pytest
 
 from rostra.agent.config import Loaded
 from rostra.agent.config.effective import as_text
-from rostra.agent.config.reload import changes
+from rostra.agent.reloading import changes
 
 Load = Callable[..., Loaded]
 

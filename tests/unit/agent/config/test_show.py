@@ -15,9 +15,9 @@ from rostra.agent.config.effective import MASK, as_json, as_text, described
 from rostra.agent.config.help import WIDTH, help_text
 from rostra.agent.config.keys import FLAGS, Support
 from rostra.agent.config.load import Loaded
-from rostra.agent.config.reload import changes
 from rostra.agent.config.roles import NEEDS
 from rostra.agent.config.values import ALL_ROLES
+from rostra.agent.reloading import changes
 
 
 def test_help_tells_of_each_flag_its_default_key_and_variable() -> None:
@@ -85,7 +85,7 @@ def test_the_effective_configuration_as_json_gives_the_same_settings_again(
 @pytest.mark.ci
 def test_reading_the_configuration_needs_neither_an_event_loop_nor_grpc() -> None:
     heavy = "{'asyncio', 'grpc', 'hcl2', 'lark', 'google.protobuf'}"
-    script = f"import sys; from rostra.agent.config import help, effective, reload; print({heavy} & set(sys.modules))"
+    script = f"import sys; from rostra.agent.config import help, effective; print({heavy} & set(sys.modules))"
     assert subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout == "set()\n"
 
 

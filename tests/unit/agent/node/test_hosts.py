@@ -5,15 +5,13 @@ from __future__ import annotations
 import asyncio
 import uuid
 from contextlib import asynccontextmanager
-from types import SimpleNamespace
 
 import pytest
 
-from rostra.agent.compose.pools import gossip_tags
+from rostra.agent.compose.gossip import gossip_tags
 from rostra.agent.config import load
 from rostra.agent.node.hosts import Host, Hosts
 from rostra.agent.node.link import Link
-from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
 from rostra.common.backup.schedule import TAG, BackupReport
 from rostra.common.model.admission import issuer_of
@@ -27,6 +25,7 @@ from rostra.common.telemetry import troubles
 from rostra.gossip.wire.tags import encode_tags
 from rostra.v1.processes_pb2 import NodeProcess
 from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
+from tests.support.builders import own_process
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
@@ -84,7 +83,7 @@ class SecureServer:
 @asynccontextmanager
 async def split_server():
     def own(role, *flags):
-        return OwnProcess(settings(role, *flags), "", SimpleNamespace(roles=()), None)
+        return own_process(settings(role, *flags))
 
     gossip, handlers = SecureServer(), Handlers()
     relay = Relay(own("gossip"), gossip, None, None, NODE, admits=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from types import SimpleNamespace
 from typing import Any
 
 import grpc
@@ -25,6 +24,7 @@ from rostra.common.telemetry import troubles
 from rostra.errors import BadRequest, RostraError
 from rostra.v1 import processes_pb2_grpc
 from rostra.v1.processes_pb2 import NodeProcess, ProcessTrouble, ReportRequest
+from tests.support.builders import own_process
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
@@ -34,8 +34,7 @@ async def reloads() -> tuple[list[str], list[str]]:
 
 
 def own(role: str, reload: Any = reloads) -> OwnProcess:
-    control: Any = SimpleNamespace(roles=(), reload_here=reload)
-    process = OwnProcess(load(["-data-dir=data", "-bind=127.0.0.1"], {}, role=role).settings, "", control, None)
+    process = own_process(load(["-data-dir=data", "-bind=127.0.0.1"], {}, role=role).settings, reload=reload)
     process.started.set()
     return process
 

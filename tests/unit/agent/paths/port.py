@@ -6,11 +6,11 @@ from contextlib import asynccontextmanager
 import pytest
 from grpc import aio
 
-from rostra.agent.doors.view_reads import LIST, WATCH, WATCH_KEYS, with_view_reads
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
+from rostra.gateway.grpc_port.view_reads import LIST, WATCH, WATCH_KEYS, with_view_reads
 from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInstancesRequest
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from tests.support.virtual_time import VirtualLoop

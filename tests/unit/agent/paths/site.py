@@ -13,23 +13,15 @@ import httptools
 from grpc import aio
 from msgspec.structs import replace
 
-from rostra.agent.assembly import Assembly
-from rostra.agent.compose import answering
-from rostra.agent.compose.catalog import build_catalog
+from rostra.agent import compose as builders
 from rostra.agent.config import load
 from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
-from rostra.agent.control import Control
-from rostra.agent.node.node import Node
-from rostra.agent.node.own import OwnProcess
-from rostra.agent.tls.certificates import ProcessCertificates
-from rostra.agent.tokens import AgentTokens
-from rostra.agent.wiring import Wiring
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, Policy, SetAccess, Token
-from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
 from rostra.views.upstreams import FixedUpstreams, Upstream
+from tests.support.builders import context_for, control_for
 from tests.support.waiting import until
 from tests.unit.catalog.fake_consensus_servicer import IDENTITY, FakeConsensus
 from tests.unit.catalog.fake_gossip_servicer import FakeGossip
@@ -80,11 +72,12 @@ class Tap(InProcessChannel):
 class Agent:
     """The views, dns and gateway of one process."""
 
-    def __init__(self, assembly, tap):
+    def __init__(self, process, catalog, tap):
         self.tap = tap
-        answering._build_views(assembly)
-        answering._build_dns(assembly)
-        self.hub, self._gateway = assembly.hub, answering._gateway_role(assembly)
+        views = builders.views.build(process, process.gossip(), catalog)
+        process.wiring.handlers.merge(builders.dns.build(process, process.gossip(), views).handlers)
+        self.hub = views.hub
+        self._gateway = builders.gateway.build_http(process, views, control_for(process), None, catalog, process.wiring.in_process)
 
     async def get(self, url, who):
         reader, writer = await self._gateway.connect()
@@ -114,31 +107,27 @@ class Site:
         self._folder = folder
         self.log = FakeConsensus()
         self.model = Model(self.log.do)
-        self._client_settings = self._settings()
-        self._server = server = self._assembly(self._settings("-server"))
+        self._client = self._load()
+        self._server = server = self._context(self._load("-server"))
         server.wiring.handlers.add(add_ConsensusServiceServicer_to_server, self.log)
-        build_catalog(server)
-        self.catalog = server.parts[0]
+        self._catalog = builders.catalog.build(server, server.gossip(), None)
+        server.wiring.handlers.merge(self._catalog.handlers)
+        self.catalog = self._catalog.role
         self.has_lease = True
         self.catalog.reads._consensus.read_index_at_once = lambda _: self.log.last_index + self.log.ahead if self.has_lease else 0
         self.channel = Tap(server.wiring.handlers)
 
-    def _settings(self, *flags):
+    def _load(self, *flags):
         path = self._folder / "agent.json"
         path.write_text(json.dumps({"acl": {"enabled": True, "default_policy": "deny"}}))
         machine = Machine("n1", (InterfaceAddress("lo", "127.0.0.1", 8),), "lo")
-        return load([*flags, "-bind=127.0.0.1", f"-data-dir={self._folder}", f"-config-file={path}"], {}, machine=machine).settings
+        return load([*flags, "-bind=127.0.0.1", f"-data-dir={self._folder}", f"-config-file={path}"], {}, machine=machine)
 
-    def _assembly(self, settings):
-        wiring = Wiring(settings, ProcessCertificates(settings.tls))
-        wiring.in_process = Tap(wiring.handlers)
-        wiring.handlers.add(add_GossipServiceServicer_to_server, FakeGossip())
-        identity = replace(IDENTITY, server=settings.server.enabled)
-        control = Control(identity, GossipClient(wiring.in_process), config_json=str, reload=None, end=None, drain_s=0)
-        assembly = Assembly(settings, identity, wiring, control, None, tokens=AgentTokens(settings.acl, None), rng=random.Random(1))
-        own = OwnProcess(settings, "", control, assembly.tokens)
-        control.node = Node(own, lambda: [own.describe()], None)
-        return assembly
+    def _context(self, loaded):
+        process = context_for(loaded, replace(IDENTITY, server=loaded.settings.server.enabled), rng=random.Random(1))
+        process.wiring.in_process = Tap(process.wiring.handlers)
+        process.wiring.handlers.add(add_GossipServiceServicer_to_server, FakeGossip())
+        return process
 
     async def applied(self):
         await until(lambda: self.catalog.driver.state.applied_index == self.log.last_index)
@@ -147,14 +136,15 @@ class Site:
     async def agent(self, place):
         """One that has read nothing yet. ``place``: server, client, or tight, which is a client without room for views."""
         if place == "server":
-            assembly, tap = replace(self._server, parts=[]), self._server.wiring.in_process
+            tap = self._server.wiring.in_process
+            agent = Agent(self._server, self._catalog, tap)
         else:
-            settings, tap = self._client_settings, Tap(self._server.wiring.handlers)
-            assembly = self._assembly(
-                replace(settings, limits=replace(settings.limits, max_view_bytes=1)) if place == "tight" else settings
-            )
-            assembly.servers_by_gossip = FixedUpstreams([Upstream("server", tap)])
-        agent = Agent(assembly, tap)
+            settings, tap = self._client.settings, Tap(self._server.wiring.handlers)
+            limits = replace(settings.limits, max_view_bytes=1) if place == "tight" else settings.limits
+            settings = replace(settings, limits=limits, roles=replace(settings.roles, catalog_by_gossip=False))
+            process = self._context(replace(self._client, settings=settings))
+            process.wiring.catalogs = lambda: FixedUpstreams([Upstream("server", tap)])
+            agent = Agent(process, None, tap)
         async with running(agent.hub):
             await until(lambda: agent.hub.ready)
             for secret in SECRETS.values():

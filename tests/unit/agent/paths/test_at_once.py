@@ -120,7 +120,8 @@ async def test_no_read_needs_a_right_that_only_the_guard_checks(tmp_path):
 async def test_repeated_reads_of_an_allowed_key_do_not_unblock_another(tmp_path, blocked, status, fast_reads):
     async with site_with(tmp_path, 1, 4) as site:
         settings = site._server.settings
-        site._server.settings = replace(settings, http=replace(settings.http, block_endpoints=blocked))
+        reloader = site._server.reloader
+        reloader.loaded = replace(reloader.loaded, settings=replace(settings, http=replace(settings.http, block_endpoints=blocked)))
         async with site.agent("server") as agent, connection_to(agent) as (ask, short):
             for _ in range(4):
                 assert (await ask("/v1/kv/none", SENDERS[0]))[9:12] == b"404"

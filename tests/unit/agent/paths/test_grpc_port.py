@@ -12,14 +12,14 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.agent.doors import view_reads
-from rostra.agent.doors.view_reads import WATCH
 from rostra.common.model.access import AccessKind, Policy, RemoveAccess, SetAccess
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration
 from rostra.common.rpc import pages
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.wrapping import behaviour_of
+from rostra.gateway.grpc_port import view_reads
+from rostra.gateway.grpc_port.view_reads import WATCH
 from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInstancesRequest
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from rostra.v1.common_pb2 import CONSISTENCY_STALE
@@ -235,8 +235,8 @@ async def test_report_mode_logs_the_missing_node_permissions_of_each_token(tmp_p
         reasons = " ".join(getattr(record, "reason", "") for record in caplog.records)
         return set(re.findall(f"'([^']+)' lacks permission 'node:read' on \"{node}\"", reasons))
 
-    settings = Site._settings
-    monkeypatch.setattr(Site, "_settings", lambda site, *flags: settings(site, *flags, "-hcl=acl { report_only = true }"))
+    settings = Site._load
+    monkeypatch.setattr(Site, "_load", lambda site, *flags: settings(site, *flags, "-hcl=acl { report_only = true }"))
     async with port_at(tmp_path, place) as (site, port):
         calls = [port.watch("management"), port.watch("narrow")]
         for call in calls:

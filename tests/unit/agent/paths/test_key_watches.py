@@ -7,15 +7,15 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
-from rostra.agent.doors.view_reads import WATCH_KEYS
 from rostra.common.model.access import AccessKind, Policy, RemoveAccess, SetAccess
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.wrapping import behaviour_of
+from rostra.gateway.grpc_port import key_feed as feed
+from rostra.gateway.grpc_port.view_reads import WATCH_KEYS
 from rostra.v1.keys_pb2 import WatchKeysRequest, WatchKeysResponse
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
-from rostra.views.keys import feed
 from tests.support.virtual_time import in_virtual_time
 
 from .expectations import slices_never_end  # noqa: F401
@@ -53,8 +53,8 @@ def values(messages):
 
 
 def with_acl(monkeypatch, setting):
-    settings = Site._settings
-    monkeypatch.setattr(Site, "_settings", lambda site, *flags: settings(site, *flags, f"-hcl=acl {{ {setting} = true }}"))
+    settings = Site._load
+    monkeypatch.setattr(Site, "_load", lambda site, *flags: settings(site, *flags, f"-hcl=acl {{ {setting} = true }}"))
 
 
 @pytest.mark.parametrize("place", ["client", "tight"])
@@ -142,7 +142,7 @@ async def test_a_position_of_a_log_that_was_rolled_back_gets_a_snapshot(tmp_path
 @in_virtual_time
 async def test_a_stalled_watcher_holds_little_memory_and_misses_nothing(tmp_path, monkeypatch, limit):
     feeds = feed.KeyFeeds()
-    monkeypatch.setattr("rostra.agent.doors.view_reads.KeyFeeds", lambda: feeds)
+    monkeypatch.setattr("rostra.gateway.grpc_port.view_reads.KeyFeeds", lambda: feeds)
     monkeypatch.setattr(feed, limit, 1000)
     async with port_at(tmp_path, "client") as (site, port):
         TOKEN.set(SECRETS["narrow"])

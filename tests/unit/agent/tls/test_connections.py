@@ -172,14 +172,14 @@ async def test_a_reload_swaps_the_certificate_under_a_stream_that_goes_on(pki: P
     pair = following.make()
     pki.ca_file.write_bytes(following.authority.certificate)
     pki.write("server", pair)
-    assert server.certificates.reload() == ["tls.internal_rpc"]
+    assert server.certificates.prepare()() == ["tls.internal_rpc"]
     # Before the client's reload its new connections are of the old authority: refused; its stream goes on.
     old = SecureConnector(own, NAMES)
     async with old.connect(server.address) as before:
         with pytest.raises(aio.AioRpcError):
             await health_pb2_grpc.HealthStub(before).Check(health_pb2.HealthCheckRequest(), timeout=10.0)
     await old.close()
-    assert own.reload() == ["tls.internal_rpc"]
+    assert own.prepare()() == ["tls.internal_rpc"]
     await until(lambda: is_let_in(channel), what="the same channel, with the new certificate")
     assert not watch.done()
     with pytest.raises(TimeoutError):
@@ -204,13 +204,13 @@ async def test_an_older_connection_closes_after_its_last_call(pki: Pki, serve: S
     watch = health_pb2_grpc.HealthStub(channel).Watch(health_pb2.HealthCheckRequest())
     await watch.read()
     pki.make()
-    own.reload()
+    own.prepare()()
     assert len(channel._older) == 1
     watch.cancel()
     await until(lambda: not channel._older)
     await until(lambda: is_let_in(channel))
     pki.make()
-    own.reload()
+    own.prepare()()
     assert not channel._older, "without calls it closes at once"
     await channel.close()
     await connector.close()

@@ -89,7 +89,7 @@ async def test_metrics_and_tag_follow_the_clock_and_a_reload(process: Watched, l
     lasting.make(days=700)
     assert await process.after(days=11) == ["ERROR"]  # the new file is not loaded yet
     assert round(REGISTRY.get_sample_value(OWN) / DAY_S) == -1
-    process.certificates.reload()
+    process.certificates.prepare()()
     assert (await process.after(hours=1), process.tags) == ([], {})
     assert round(REGISTRY.get_sample_value(BY_KEY, {"key": "tls.https.cert_file"}) / DAY_S) == 334
     assert REGISTRY.get_sample_value(SOON, {"key": "tls.grpc.cert_file"}) == 0

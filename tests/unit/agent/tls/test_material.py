@@ -128,7 +128,7 @@ def test_a_reload_that_fails_changes_nothing(pki: Pki) -> None:
     pki.make()
     (pki.folder / "server-key.pem").write_text("half written")
     with pytest.raises(ConfigError):
-        certificates.reload()
+        certificates.prepare()()
     assert [each.material for each in certificates.all] == before
     assert told == []
 
@@ -137,10 +137,10 @@ def test_a_reload_says_what_changed(pki: Pki) -> None:
     certificates = ProcessCertificates(only("internal_rpc", pki.settings()))
     told: list[None] = []
     certificates.when_changed.append(lambda: told.append(None))
-    assert certificates.reload() == []
+    assert certificates.prepare()() == []
     assert told == []
     pki.make()
-    assert certificates.reload() == ["tls.internal_rpc"]
+    assert certificates.prepare()() == ["tls.internal_rpc"]
     assert told == [None]
 
 

@@ -87,7 +87,7 @@ async def test_the_names_say_what_the_caller_is(tmp_path: Path, names: str, kind
 async def test_the_own_certificate_is_a_role_of_this_node_also_after_a_reload(tmp_path: Path) -> None:
     node = Node(tmp_path)
     renewed = node.renew()
-    node.certificates.reload()
+    node.certificates.prepare()()
     assert (await node.takes(node.own), await node.takes(renewed)) == ("NODE GOSSIP_MEMBER AGENT", "NODE GOSSIP_MEMBER AGENT")
 
 

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from rostra.agent.replica.agent_servicer import ReplicaAgent
 from rostra.catalog.agentless import writes
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.virtual_nodes import NO_RUNNER
@@ -16,6 +15,7 @@ from rostra.common.role_clients.calls import OneServer
 from rostra.common.rpc import pages
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Busy, Conflict, NotFound, PermissionDenied, Unavailable, Unsupported
+from rostra.gateway.grpc_port.replica_servicer import ReplicaAgent
 from rostra.v1.agent_pb2 import WaitForLocalServiceRequest
 from tests.support.virtual_time import in_virtual_time
 
@@ -219,6 +219,6 @@ async def test_a_replica_repeats_a_blocking_read_whose_server_has_failed() -> No
     async with leading() as world:
         await world.register("a")
         (known,) = (await world.call("list_services")).services
-        replica = ReplicaAgent(None, None, FailingOnce(world.channel))
+        replica = ReplicaAgent(None, FailingOnce(world.channel))
         response = await replica.WaitForLocalService(WaitForLocalServiceRequest(known=known, timeout_ms=60_000), None)
         assert response.service == known

@@ -6,11 +6,11 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.agent.doors.near_agent import REQUESTS, with_near_agent
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.errors import Unavailable
+from rostra.gateway.grpc_port.near_agent import REQUESTS, with_near_agent
 
 from ..conftest import stop
 from ..guarded import settings, start, token

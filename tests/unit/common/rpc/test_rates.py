@@ -9,12 +9,12 @@ import grpc
 import pytest
 from prometheus_client import REGISTRY
 
-from rostra.agent.doors.parts import SERVICES_OF
 from rostra.common.rpc.caller import CLIENT_KEY, take_token
 from rostra.common.rpc.forward import SERVICES
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.rated_methods import OPERATIONS, WRITE_STREAM, admit_write, with_rates
 from rostra.common.rpc.rates import Operation, Rates, RateSettings
+from rostra.common.rpc.who_may_call import SERVICES_OF
 from rostra.errors import Busy
 from rostra.v1.catalog_stream_pb2 import Write
 

@@ -8,8 +8,9 @@ import dns.message
 import dns.rcode
 import pytest
 
+from rostra.common.dns_config import Compatibility, SoaSettings
 from rostra.common.model.catalog import ServiceAddress
-from rostra.dns.core.settings import Compatibility, DnsSettings, SoaSettings
+from rostra.dns.core.settings import DnsSettings
 
 from ..support import CRITICAL, WARNING, Asker, Catalog, lines, make_instance
 

@@ -8,8 +8,9 @@ import dns.message
 import dns.rcode
 import pytest
 
+from rostra.common.dns_config import Compatibility
 from rostra.common.model.catalog import Node
-from rostra.dns.core.settings import Compatibility, DnsSettings
+from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import Transport
 
 from ..support import Asker, Catalog, is_truncated, lines, make_instance

@@ -11,6 +11,7 @@ from rostra.common.access.operations import GossipOperation
 from rostra.common.model.authorities import Authorities
 from rostra.common.model.members import Member
 from rostra.common.model.processes import NodeProcess, RoleProcess
+from rostra.common.model.servers import RaftSource
 from rostra.common.model.sessions import Session
 from rostra.common.model.small_reads import NearReads
 from rostra.common.role_clients.access import AccessClient
@@ -39,18 +40,6 @@ Authorize = Callable[[GossipOperation, str], Awaitable[None]]
 """Asks the catalog whether the token of the present task may do an operation, on the named member if any. Raises ``PermissionDenied``."""
 
 
-class RaftInfo(Protocol):
-    """The servers of this datacenter, as far as this node knows them without a leader."""
-
-    async def leader_address(self) -> str:
-        """``HOST:PORT`` of the leader; empty if none is known."""
-        ...
-
-    async def peers(self) -> Sequence[str]:
-        """``HOST:PORT`` of each server in the Raft configuration."""
-        ...
-
-
 class OwnTokens(Protocol):
     """Secrets of the tokens that the agent acts for; empty: the anonymous token."""
 
@@ -59,6 +48,11 @@ class OwnTokens(Protocol):
 
     @property
     def for_dns(self) -> str: ...
+
+    @property
+    def for_requests(self) -> str: ...
+
+    def listen(self, changed: Callable[[], None]) -> object: ...
 
 
 class Replica(Protocol):
@@ -92,7 +86,7 @@ class Backends(Struct, frozen=True, kw_only=True):
     events: EventClient
     gossip: GossipClient
     dns: DnsClient
-    raft: RaftInfo
+    raft: RaftSource
     catalog: CatalogClient
     keys: KeyValueClient
     lists: TopicListClient

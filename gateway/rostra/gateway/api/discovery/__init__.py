@@ -1,6 +1,6 @@
 """``/v1/catalog`` and ``/v1/health``.
 
-``catalog``      the reads: from a request to a prepared read; ``all_datacenters`` has the same for ``?dc=``
+``catalog``      the routes and handlers of the reads, such as ``/v1/catalog/nodes``
 ``lookups``      selects and orders the records of an answer; ``listings`` has a catalog do that
 ``fragments``    the JSON of one record, kept by its view
 ``records``      the JSON objects, in Consul's order and spelling; with ``check_fields``, the fields that checks have everywhere
@@ -13,13 +13,13 @@
 
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.api.base.subject import Context
-from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
+from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.discovery.datacenters import DatacenterReads
 from rostra.gateway.api.discovery.inventory import InventoryReads
 from rostra.gateway.api.discovery.maintenance import MaintenanceEndpoints
 from rostra.gateway.api.discovery.writes import CatalogWrites
 
 
-def routes(context: Context, catalog: AllDatacenters) -> list[Route]:
+def routes(context: Context, catalog: CatalogRoutes) -> list[Route]:
     subjects = (DatacenterReads, CatalogWrites, MaintenanceEndpoints, InventoryReads)
     return [*catalog.routes(), *(route for subject in subjects for route in subject(context).routes())]

@@ -17,7 +17,7 @@ from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.gateway.api.base.rights import READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, JSON_TYPE, PAYLOAD_TYPE, TEXT_TYPE, UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
-from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
+from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv import watched
 from rostra.gateway.api.kv.key_lists import list_keys
 from rostra.gateway.api.kv.key_requests import delete_operation, is_list, put_operation, required_key, separator_of, with_clean_key
@@ -33,7 +33,7 @@ from rostra.views.reader import Outcome
 class KeyEndpoints(Subject):
     """``catalog`` answers the blocking queries."""
 
-    def __init__(self, context: Context, catalog: AllDatacenters) -> None:
+    def __init__(self, context: Context, catalog: CatalogRoutes) -> None:
         super().__init__(context)
         self._catalog = catalog
 

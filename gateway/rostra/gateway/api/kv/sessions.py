@@ -12,7 +12,7 @@ from rostra.gateway.api.base.refusals import refused_as_in_consul
 from rostra.gateway.api.base.rights import READ, SEE_SESSIONS, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
+from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv import watched
 from rostra.gateway.api.kv.session_records import session_json
 from rostra.gateway.api.kv.session_requests import SessionBody, names_node, new_session, required_session_id
@@ -24,7 +24,7 @@ from rostra.gateway.http.request import Request, check_read_parameters
 class SessionEndpoints(Subject):
     """A refused write changes nothing."""
 
-    def routes(self, catalog: AllDatacenters) -> Sequence[Route]:
+    def routes(self, catalog: CatalogRoutes) -> Sequence[Route]:
         write = partial(Route, rights=(Right(Resource.SESSION, WRITE, On.ELSEWHERE),), parameters=("dc",),
                         checks=(*DEFAULT_PLACE, check_read_parameters), answers=ANSWERS_JSON)  # fmt: skip
         of_node = Right(Resource.SESSION, READ, On.PATH, hides=True)

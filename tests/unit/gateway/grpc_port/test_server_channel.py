@@ -12,13 +12,13 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.agent.upstream import server_channel
-from rostra.agent.upstream.server_channel import ServerChannel
 from rostra.common.rpc.forward import forward
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_rpc
 from rostra.errors import BadRequest, Busy, NoLeader, NoServers, RostraError, Unavailable, UnknownOutcome, Unsupported
+from rostra.gateway.grpc_port import server_channel
+from rostra.gateway.grpc_port.server_channel import ServerChannel
 from rostra.v1.catalog_pb2 import ListNodesRequest
 from rostra.v1.keys_pb2 import GetKeysRequest, GetKeysResponse, PutKeyRequest, PutKeyResponse
 from rostra.v1.keys_pb2_grpc import KeyValueServiceServicer, KeyValueServiceStub, add_KeyValueServiceServicer_to_server

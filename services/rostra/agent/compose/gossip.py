@@ -1,35 +1,62 @@
-"""Settings of the gossip pools of a node: the LAN pool of its datacenter and, on servers, the WAN pool."""
+"""Builds the gossip service: the LAN pool of the datacenter and, on servers, the WAN pool.
+
+Needs:  no other service. In a secure cluster, it checks key changes with a catalog.
+Ports:  ``ports.serf_lan`` (8301) and, on servers, ``ports.serf_wan`` (8302), both UDP and TCP.
+Offers: GossipService.
+"""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from rostra.agent.config import Settings
 from rostra.agent.config.network import host_for_agents
 from rostra.agent.config.settings import GossipTiming
+from rostra.agent.context import ProcessContext, Service
 from rostra.common.access.modes import NODE_TAG
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.durations import format_duration
 from rostra.common.model.admission import ADMISSION_TAG
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import BOOTSTRAP_TAG, CLIENT_ROLE, DEV_JOIN_TAG, ENGINE_TAG, ETCD, EXPECT_TAG, ROLE_TAG, SERVER_ROLE
+from rostra.common.rpc.handlers import Handlers
 from rostra.gossip.belonging import Place
 from rostra.gossip.joining import RetryJoin
 from rostra.gossip.pool import PoolConfig
+from rostra.gossip.role import GossipRole
 from rostra.gossip.serf.members import RECONNECT_TIMEOUT_TAG
 from rostra.gossip.storage import PoolStorage
 from rostra.gossip.swim.admission import every, from_networks, named_by_datacenter, same_datacenter, servers_only, within
 from rostra.gossip.swim.timing import DEV, LAN, WAN, Timing
 from rostra.gossip.wire.keyring import decode_key
+from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
 from rostra.version import VERSION
 
 
+def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) -> Service[GossipRole]:
+    """Builds the service. ``first_tags`` has additional member tags for each pool."""
+    settings, identity, join = process.settings, process.identity, process.settings.join
+    pools = [replace(each, tags={**each.tags, **first_tags.get(each.pool, {})}) for each in pool_configs(settings, identity, process.path)]
+    alone = identity.server and settings.server.voters_expected == 1 and not (join.start_join or join.retry_join)
+    kept_keys = None
+    if settings.admission.is_on:
+        from rostra.agent.doors.rights import ask_catalog
+        from rostra.gossip.kept_keys import KeptKeys
+
+        kept_keys = KeptKeys(partial(ask_catalog, process))
+    role = GossipRole(identity, pools, alone=alone, ends_with_leave=settings.roles.run == ("gossip",), rng=process.rng, kept_keys=kept_keys)
+    handlers = Handlers()
+    handlers.add(add_GossipServiceServicer_to_server, role.servicer)
+    return Service(role=role, parts=(role,), handlers=handlers)
+
+
 def pool_configs(settings: Settings, identity: Identity, data: Path | None) -> list[PoolConfig]:
-    """``data`` is the data folder; None: nothing is stored."""
+    """Returns the settings of each pool. ``data`` is the data directory, or None if nothing is stored."""
     lan = _lan(settings, identity, data)
     if identity.server and settings.ports.serf_wan > 0:
         return [lan, _wan(lan, settings, identity, data)]
@@ -134,16 +161,7 @@ def _has_secrets_of_log(settings: Settings) -> bool:
 
 def _timing(profile: Timing, keys: GossipTiming, reconnect_timeout_s: float) -> Timing:
     """Returns the profile with the settings of ``gossip_lan`` or ``gossip_wan``."""
-    return replace(
-        profile,
-        gossip_interval_s=keys.gossip_interval_s,
-        gossip_nodes=keys.gossip_nodes,
-        probe_interval_s=keys.probe_interval_s,
-        probe_timeout_s=keys.probe_timeout_s,
-        retransmit_mult=keys.retransmit_mult,
-        suspicion_mult=keys.suspicion_mult,
-        reconnect_timeout_s=reconnect_timeout_s,
-    )
+    return replace(profile, **asdict(keys), reconnect_timeout_s=reconnect_timeout_s)
 
 
 def _retry(addresses: Sequence[str], interval_s: float, attempts: int, *, may_stay_alone: bool = False) -> RetryJoin | None:

@@ -9,8 +9,6 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.config import load
-from rostra.agent.doors.default_token import with_default_token
-from rostra.agent.doors.gossip_servicer import PublicGossip
 from rostra.agent.tokens import AgentTokens
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import acting_for
@@ -19,6 +17,8 @@ from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import PermissionDenied
+from rostra.gateway.grpc_port.default_token import with_default_token
+from rostra.gateway.grpc_port.gossip_servicer import PublicGossip
 from rostra.v1 import gossip_pb2_grpc
 from tests.unit.agent.small_gossip_servicer import SmallGossip
 from tests.unit.views.known_tokens import callers_of

@@ -12,14 +12,15 @@ import pytest
 from google.protobuf import message_factory
 from google.protobuf.descriptor import MethodDescriptor
 
+from rostra.agent.compose.gateway import grpc_settings
 from rostra.agent.config import load
-from rostra.agent.doors.http_counterparts import COUNTERPARTS
-from rostra.agent.doors.http_rules import with_http_rules
 from rostra.common.rpc.forward import SERVICES
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.rated_methods import OPERATIONS
 from rostra.common.rpc.rates import Operation
 from rostra.common.rpc.who_may_call import Listener, offered
+from rostra.gateway.grpc_port.http_counterparts import COUNTERPARTS
+from rostra.gateway.grpc_port.http_rules import with_http_rules
 from rostra.gateway.routes import build_table
 from rostra.gateway.settings import GatewaySettings
 from rostra.v1 import acl_pb2, catalog_stream_pb2, command_pb2, dns_pb2, keys_pb2
@@ -78,7 +79,7 @@ class Port:
             return grpc.unary_stream_rpc_method_handler(stream) if method.server_streaming else grpc.unary_unary_rpc_method_handler(unary)
 
         handlers = Handlers({path: handler(method) for path, method in METHODS.items()})
-        self.methods: Any = with_http_rules(handlers, load(["-dev", *flags], {}).settings).methods
+        self.methods: Any = with_http_rules(handlers, grpc_settings(load(["-dev", *flags], {}).settings)).methods
 
     async def refusal(self, path: str, *requests: Any, peer: str = STRANGER) -> str:
         """Empty if all requests have reached the method."""

@@ -1,4 +1,4 @@
-"""The services of a node in a process that has none. It describes itself, and passes services and checks to the servers.
+"""AgentService in a gateway without a node: passes services, checks and sessions to the servers.
 
 Nothing is forwarded to an agent: behind a balancer, the next request would reach another one.
 """
@@ -8,46 +8,48 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from contextvars import ContextVar
-from types import SimpleNamespace
 from typing import Any, Final
 
-from rostra.agent.control import Control
-from rostra.agent.replica.client_address import client_address, sender_address
-from rostra.common.access.levels import Level, Resource
+from google.protobuf.message import DecodeError
+
 from rostra.common.agent_api.messages import requested_wait_s
 from rostra.common.agent_api.unknown import warning_if_unknown
+from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.proto_keys import session_to_proto
 from rostra.common.model.servers import CLIENT_ROLE, ROLE_TAG
 from rostra.common.model.sessions import Session
 from rostra.common.role_clients.agentless import AgentlessClient
-from rostra.common.rpc.caller import CLIENT, peer_address
-from rostra.errors import Unavailable, Unsupported
-from rostra.v1 import agent_pb2, common_pb2, sessions_pb2
-from rostra.views.callers import Callers, present_caller
+from rostra.common.rpc.caller import CLIENT, peer_address, take_token
+from rostra.common.rpc.handlers import SMALL_REQUEST_BYTES, Handlers
+from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
+from rostra.errors import RostraError, Unavailable, Unsupported
+from rostra.gateway.grpc_port.client_address import client_address, sender_address
+from rostra.v1 import agent_pb2, sessions_pb2
+from rostra.v1.sessions_pb2 import CreateSessionRequest
+from rostra.version import VERSION
 from rostra.views.servers import Servers
 
 log = logging.getLogger("rostra.agent")
 
+CREATE_SESSION: Final = "/rostra.v1.SessionService/CreateSession"
 WARN_EVERY_S: Final = 60.0
 NO_AGENT: Final = "this gateway is a replica, and has no node of its own: send this request to an agent"
 OLD_SERVERS: Final = (
     "a gateway replica handles services and checks only when all servers have version 0.7 or later: "
     "send this request to an agent, or use /v1/catalog/register"
 )
-NO_GOSSIP: Final = "this gateway is a replica, and takes no part in gossip: send this request to an agent"
 _HTTP_CLIENT: Final[ContextVar[tuple[str, str]]] = ContextVar("addresses of the HTTP client", default=("", ""))
 
 
 class ReplicaAgent:
     """Implements a part of AgentService, and ``Replica`` of the gateway. ``address_source`` is ``agentless.client_address``."""
 
-    def __init__(self, control: Control, callers: Callers, servers: Servers, address_source: str = "") -> None:
-        self._control = control
-        self._callers = callers
+    def __init__(self, identity: Identity, servers: Servers, address_source: str = "") -> None:
+        self._identity = identity
         self._servers = servers
         self._address_source = address_source
         self._client = AgentlessClient(servers)
@@ -55,8 +57,8 @@ class ReplicaAgent:
 
     @property
     def member(self) -> Member:
-        identity = self._control.identity
-        tags = {ROLE_TAG: CLIENT_ROLE, "dc": identity.datacenter, "id": identity.id, "build": self._control.version, "replica": "1"}
+        identity = self._identity
+        tags = {ROLE_TAG: CLIENT_ROLE, "dc": identity.datacenter, "id": identity.id, "build": VERSION, "replica": "1"}
         return Member(identity.name, identity.address, 0, tags, MemberStatus.ALIVE, 0)
 
     async def server_node(self) -> str:
@@ -119,18 +121,6 @@ class ReplicaAgent:
         # A call is repeated only within the hold time. If its server fails later, another one returns the present service.
         return await self._pass_on("wait_for_service", agent_pb2.WaitForLocalServiceRequest(known=request.known), context)
 
-    async def GetSelf(self, request: agent_pb2.GetSelfRequest, context: Any) -> agent_pb2.GetSelfResponse:
-        control, identity = self._control, self._control.identity
-        if (caller := await present_caller(self._callers)) is not None:
-            caller.require(Resource.AGENT, Level.READ, identity.name)
-        return agent_pb2.GetSelfResponse(
-            node=common_pb2.NodeIdentity(name=identity.name, id=identity.id, datacenter=identity.datacenter),
-            version=control.version,
-            server=identity.server,
-            config_json=control.config_json(),
-            stats={group: agent_pb2.StatGroup(values=values) for group, values in (await control.stats()).items()},
-        )
-
     async def _pass_on(self, kind: str, request: Any, context: Any, wait_s: float = 0.0) -> Any:
         address, sender = self._addresses(context)
         try:
@@ -153,15 +143,30 @@ class ReplicaAgent:
         return self._addresses_in(CLIENT.get(), {key: str(value) for key, value in context.invocation_metadata() or ()})
 
 
-def refusing_the_rest(contract: Any, advice: str, servicer: object = None) -> object:
-    """Returns a servicer for the generated module ``contract``. The methods that ``servicer`` lacks raise ``Unsupported``."""
+def with_virtual_sessions(handlers: Handlers, replica: ReplicaAgent, datacenter: str) -> Handlers:
+    """Creates sessions without a node on the client's virtual node. Other requests, including invalid ones, are still forwarded."""
+    handler = handlers.methods[CREATE_SESSION]
+    forward = behaviour_of(handler)
 
-    async def unary(request: Any, context: Any) -> None:
-        raise Unsupported(advice)
+    async def create(data: bytes, context: Any) -> Any:
+        if (request := _without_node(data, datacenter)) is not None:
+            take_token(context)
+            try:
+                if (response := await replica.create_virtual_session(request, context)) is not None:
+                    return response.SerializeToString()
+            except RostraError as error:
+                await refuse(CREATE_SESSION, error, context)
+        return await forward(data, context)
 
-    async def stream(request: Any, context: Any) -> AsyncIterator[None]:
-        await unary(request, context)
-        yield
+    return Handlers({**handlers.methods, CREATE_SESSION: with_behaviour(handler, create, None)})
 
-    methods = [method for service in contract.DESCRIPTOR.services_by_name.values() for method in service.methods]
-    return SimpleNamespace(**{each.name: getattr(servicer, each.name, stream if each.server_streaming else unary) for each in methods})
+
+def _without_node(data: bytes, datacenter: str) -> CreateSessionRequest | None:
+    if not isinstance(data, bytes) or len(data) > SMALL_REQUEST_BYTES:  # a catalog in this process takes decoded requests
+        return None
+    try:
+        request = CreateSessionRequest.FromString(data)
+    except DecodeError:
+        return None
+    is_local = request.header.datacenter.lower() in ("", datacenter.lower())
+    return request if is_local and not request.session.node and not request.session.owns_node else None

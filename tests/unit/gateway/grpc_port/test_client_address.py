@@ -2,8 +2,8 @@
 
 import pytest
 
-from rostra.agent.replica.client_address import client_address
 from rostra.errors import BadRequest
+from rostra.gateway.grpc_port.client_address import client_address
 
 
 @pytest.mark.parametrize(

@@ -9,17 +9,17 @@ from typing import Any, Final
 
 import grpc
 
-from rostra.agent.tokens import AgentTokens
 from rostra.common.rpc.caller import DEFAULT_TOKEN, own_token
 from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.who_may_call import XDS_SERVICE
 from rostra.common.rpc.wrapping import behaviour_of, until_refused, with_behaviour
 from rostra.errors import RostraError, Unavailable
-from rostra.xds.resources import SERVICE as DISCOVERY_SERVICE
+from rostra.gateway.api.base.upstreams import OwnTokens
 
 CHANGED: Final = "the default token of the agent has changed: call again"
 
 
-def with_default_token(handlers: Handlers, tokens: AgentTokens) -> Handlers:
+def with_default_token(handlers: Handlers, tokens: OwnTokens) -> Handlers:
     """The same methods. When the default token is set, changed or removed, each stream without a token ends with ``UNAVAILABLE``. xDS is
     left as it is: it looks up the agent's token for DNS at each read."""
     streams: set[asyncio.Future[RostraError]] = set()
@@ -56,5 +56,5 @@ def with_default_token(handlers: Handlers, tokens: AgentTokens) -> Handlers:
         return with_behaviour(handler, unary, stream)
 
     tokens.listen(end_streams)
-    of_xds = f"/{DISCOVERY_SERVICE}/"
+    of_xds = f"/{XDS_SERVICE}/"
     return Handlers({path: each if path.startswith(of_xds) else acting(path, each) for path, each in handlers.methods.items()})

@@ -10,10 +10,10 @@ import grpc
 import pytest
 
 from rostra.agent.config import load
-from rostra.agent.doors.default_token import CHANGED, with_default_token
 from rostra.agent.tokens import AgentTokens
 from rostra.common.rpc.caller import TOKEN, TOKEN_KEY, take_token
 from rostra.common.rpc.handlers import Handlers
+from rostra.gateway.grpc_port.default_token import CHANGED, with_default_token
 
 PATH = "/rostra.v1.EventService/WatchEvents"
 

@@ -15,10 +15,10 @@ from rostra.common.model.topics import key_topic, keys_topic
 from rostra.common.rpc.handlers import Encoded
 from rostra.common.rpc.long_calls import MAX_WAIT_S
 from rostra.common.rpc.time_slices import TimeSlice
+from rostra.gateway.grpc_port.call_reader import CallReader, WaitingCalls
+from rostra.gateway.grpc_port.key_feed import KeyFeed, KeyFeeds, ResumeAtCatalog, encode_entry
 from rostra.v1.keys_pb2 import WatchKeysRequest, WatchKeysResponse, WatchPosition
-from rostra.views.call_reader import CallReader, WaitingCalls
-from rostra.views.keys.feed import KeyFeed, KeyFeeds, ResumeAtCatalog, encode_entry
-from rostra.views.keys.progress import ProgressTimer
+from rostra.views.key_progress import ProgressTimer
 from rostra.views.reader import Reading
 from rostra.views.view import View
 

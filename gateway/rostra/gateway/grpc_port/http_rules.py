@@ -12,31 +12,30 @@ import grpc
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
-from rostra.agent.config import Settings
-from rostra.agent.doors.http_counterparts import COUNTERPARTS, UNKNOWN
 from rostra.common.rpc.caller import peer_address
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.time_slices import in_slices
 from rostra.common.rpc.wrapping import behaviour_of, refuse, until_refused, with_behaviour
 from rostra.errors import BadRequest, PermissionDenied, RostraError
+from rostra.gateway.grpc_port.http_counterparts import COUNTERPARTS, UNKNOWN
+from rostra.gateway.settings import GrpcSettings
 
 WHY: Final = "the gRPC port follows the HTTP API until ports.grpc is set"
 
 
-def with_http_rules(handlers: Handlers, settings: Settings) -> Handlers:
+def with_http_rules(handlers: Handlers, settings: GrpcSettings) -> Handlers:
     """The same methods behind the rules. If there is no rule, they cost nothing."""
-    public, http = settings.public_grpc, settings.http
-    if not public.follows_http or not (http.block_endpoints or http.allow_write_http_from or public.refuses_ipv4):
+    if not (settings.block_endpoints or settings.allow_write_from or settings.refuses_ipv4):
         return handlers
     rules = _Rules(settings)
     return Handlers({path: _ruled(path, handler, rules) for path, handler in handlers.methods.items()})
 
 
 class _Rules:
-    def __init__(self, settings: Settings) -> None:
-        self._blocked = settings.http.blocked_paths
-        self._writers = [ip_network(network) for network in settings.http.allow_write_http_from]
-        self._refuses_ipv4 = settings.public_grpc.refuses_ipv4
+    def __init__(self, settings: GrpcSettings) -> None:
+        self._blocked = settings.block_endpoints
+        self._writers = [ip_network(network) for network in settings.allow_write_from]
+        self._refuses_ipv4 = settings.refuses_ipv4
 
     async def check(self, counterparts: Iterable[str], peer: str) -> None:
         """Raises ``PermissionDenied`` if HTTP would refuse one of these requests. ``peer`` is ``HOST:PORT`` of the client."""

@@ -5,26 +5,25 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, contextmanager, nullcontext
 from functools import cache, lru_cache, partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import grpc
 
-from rostra.agent.upstream.datacenters import DatacenterViews
 from rostra.common.filters import schemas_of
 from rostra.common.rpc.handlers import Handlers, undecoded
 from rostra.common.rpc.pages import NamedPage
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.errors import Busy, NotReady, ViewLate
+from rostra.gateway.grpc_port.call_reader import WaitingCalls
+from rostra.gateway.grpc_port.hub_reads import HubReader
+from rostra.gateway.grpc_port.key_feed import KeyFeeds
+from rostra.gateway.grpc_port.key_watch import KeyWatch
 from rostra.v1 import catalog_pb2, common_pb2
 from rostra.v1.keys_pb2 import WatchKeysRequest, WatchKeysResponse, WatchPosition
-from rostra.views.call_reader import WaitingCalls
 from rostra.views.hub import Hub
-from rostra.views.instances.hub_reads import HubReader
 from rostra.views.instances.responses import list_response, watch_responses
 from rostra.views.instances.selected import InstancesRequest, Selection
-from rostra.views.keys.feed import KeyFeeds
-from rostra.views.keys.progress import MIN_INTERVAL_MS
-from rostra.views.keys.watch import KeyWatch
+from rostra.views.key_progress import MIN_INTERVAL_MS
 
 SERVICE: Final = "rostra.v1.CatalogService"
 LIST: Final = f"/{SERVICE}/ListServiceInstances"
@@ -33,6 +32,12 @@ KEY_SERVICE: Final = "rostra.v1.KeyValueService"
 WATCH_KEYS: Final = f"/{KEY_SERVICE}/WatchKeys"
 MAX_WAITING: Final = 9000
 """Most watches and blocking reads at a time. The port accepts 10,000 calls, so writes and health checks still get through."""
+
+
+class DatacenterViews(Protocol):
+    def knows(self, datacenter: str) -> bool: ...
+    def is_link(self, datacenter: str) -> bool: ...
+    def reach(self, datacenter: str) -> Hub: ...
 
 
 def with_view_reads(

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import grpc
 
-from rostra.agent.upstream.members import Leader, RaftSource
 from rostra.common.model.identity import Identity
+from rostra.common.model.servers import Leader, RaftSource
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import POLL_S
 from rostra.common.rpc.hello import check_hello, make_hello

@@ -1,0 +1,147 @@
+"""Builds the gRPC port for clients (docs/design/doors.md)."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any, Protocol, cast
+
+import grpc
+from grpc import aio
+from msgspec import Struct
+
+from rostra.common.accepting import GRPC_SHARE, open_files_limit
+from rostra.common.listening import UNIX, Ports
+from rostra.common.model.addresses import host_port
+from rostra.common.model.identity import Identity
+from rostra.common.model.servers import RaftSource
+from rostra.common.rpc.caller import CLIENT, peer_address
+from rostra.common.rpc.doors import Door
+from rostra.common.rpc.forward import forward, readiness
+from rostra.common.rpc.gate import guarded
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.health import Readiness, only_while
+from rostra.common.rpc.rated_methods import with_rates
+from rostra.common.rpc.rates import Rates
+from rostra.common.rpc.who_may_call import SERVICES_OF, XDS_SERVICE, Listener
+from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
+from rostra.gateway.api.base.upstreams import OwnTokens
+from rostra.gateway.grpc_port.alternatives import explain_missing
+from rostra.gateway.grpc_port.consensus_servicer import CONSENSUS_SERVICE, PublicConsensus
+from rostra.gateway.grpc_port.default_token import with_default_token
+from rostra.gateway.grpc_port.gossip_servicer import PublicGossip
+from rostra.gateway.grpc_port.http_rules import with_http_rules
+from rostra.gateway.grpc_port.near_agent import with_near_agent
+from rostra.gateway.grpc_port.server_channel import ServerChannel
+from rostra.gateway.grpc_port.view_reads import DatacenterViews, with_view_reads
+from rostra.gateway.settings import GrpcSettings
+from rostra.v1 import gossip_pb2_grpc
+from rostra.views.hub import Hub
+from rostra.views.servers import Servers
+
+if TYPE_CHECKING:
+    from rostra.gateway.grpc_port.replica_servicer import ReplicaAgent
+
+
+class Channels(Protocol):
+    """The channels to the other services, by name. Calls on a ``held`` one wait while the service restarts."""
+
+    def is_here(self, role: str) -> bool: ...
+    def reaches(self, role: str) -> bool: ...
+    def channel(self, role: str) -> aio.Channel: ...
+    def held(self, role: str) -> aio.Channel: ...
+
+
+class GrpcBackends(Struct, frozen=True, kw_only=True):
+    """What the port calls. ``handlers`` and ``readiness`` belong to the services in this process."""
+
+    identity: Identity
+    handlers: Handlers
+    readiness: Readiness
+    channels: Channels
+    local: aio.Channel | None
+    """The channel to AgentService, unless ``handlers`` has it."""
+    hub: Hub
+    servers: Servers
+    datacenters: DatacenterViews | None
+    raft: RaftSource
+    rates: Rates
+    tokens: OwnTokens | None
+    replica: ReplicaAgent | None
+    is_in_service: Callable[[], bool]
+    """Whether clients should use this process. If not, every service reports ``NOT_SERVING``."""
+
+
+def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc.ServerCredentials | None, ports: Ports) -> Door:
+    """Returns the listener. A call passes through the wrappers below from last to first."""
+    identity, hub, channels = backends.identity, backends.hub, backends.channels
+    handlers, ready = _forwarded(backends, settings)
+    handlers.merge(backends.handlers)
+    if backends.replica is not None:
+        from rostra.gateway.grpc_port.replica_servicer import with_virtual_sessions
+
+        handlers = with_virtual_sessions(handlers, backends.replica, identity.datacenter)
+        ready |= dict.fromkeys(("rostra.v1.GossipService", "rostra.v1.AgentService"), backends.servers.is_known)
+    gossip = PublicGossip(channels.held("gossip"), hub.callers, identity.name)  # type: ignore[abstract] # only the public methods
+    handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
+    PublicConsensus(backends.raft, hub.use, identity, backends.rates).add_to(handlers)
+    handlers = with_view_reads(handlers, hub, identity.datacenter, backends.datacenters, has_catalog=channels.is_here("catalog"))
+    handlers = with_rates(guarded(handlers, Listener.GRPC_PORT), backends.rates, for_clients=True)
+    if backends.tokens is not None:
+        handlers = with_default_token(handlers, backends.tokens)
+    handlers = with_near_agent(with_http_rules(handlers, settings), identity.name)
+    ready |= backends.readiness
+    ready |= {"rostra.v1.NodeService": lambda: True, XDS_SERVICE: ready["rostra.v1.CatalogService"]}
+    return Door(
+        "gRPC port",
+        [f"unix:{host.removeprefix(UNIX)}" if host.startswith(UNIX) else host_port(host, settings.port) for host in settings.addresses],
+        handlers,
+        only_while(backends.is_in_service, {service: check for service, check in ready.items() if service in ("", *handlers.services)}),
+        credentials,
+        ownership=settings.unix_sockets,
+        is_optional=settings.is_port_optional,
+        is_public=True,
+        ports=ports,
+        max_connections=int(open_files_limit() * GRPC_SHARE),
+        keepalive_s=settings.keepalive_s,
+        explain_missing=explain_missing,
+    )
+
+
+def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers, dict[str, Any]]:
+    """Returns the methods and the health of the services in other processes."""
+    channels, handlers = backends.channels, Handlers()
+    remote = [role for role in ("gossip", "consensus", "catalog") if channels.reaches(role) and not channels.is_here(role)]
+    targets = {role: channels.held(role) for role in remote if role != "consensus"}
+    if backends.local is not None:
+        targets["local"] = backends.local
+    ready: dict[str, Any] = {CONSENSUS_SERVICE: backends.servers.is_known}
+    for role in (*targets, "consensus") if backends.identity.server and "consensus" in remote else targets:
+        ready |= readiness(SERVICES_OF[role], channels.channel(role))
+    if settings.follows_views and not channels.is_here("catalog"):
+        targets["catalog"] = cast("aio.Channel", ServerChannel(backends.servers))
+        ready |= {f"rostra.v1.{service}": backends.servers.is_known for service in SERVICES_OF["catalog"]}
+    for role, channel in targets.items():
+        handlers.merge(_naming_client(forward(SERVICES_OF[role], channel, settings.call_limit_s)))
+    return handlers, ready
+
+
+def _naming_client(forwarded: Handlers) -> Handlers:
+    """Wraps the methods, so that they pass on the caller's address for the audit log."""
+
+    def naming(handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
+        behaviour = behaviour_of(handler)
+
+        async def unary(request: bytes, context: Any) -> Any:
+            CLIENT.set(peer_address(context))
+            return await behaviour(request, context)
+
+        async def stream(request: Any, context: Any) -> AsyncIterator[bytes]:
+            CLIENT.set(peer_address(context))
+            async with aclosing(behaviour(request, context)) as messages:
+                async for message in messages:
+                    yield message
+
+        return with_behaviour(handler, unary, stream)
+
+    return Handlers({path: naming(handler) for path, handler in forwarded.methods.items()})

@@ -1,0 +1,91 @@
+"""Builds the consensus service.
+
+Needs:  gossip, to find the other servers.
+Ports:  ``ports.server`` (8300), which ``rostra.agent.doors`` opens, because it also serves the catalog to client agents.
+Offers: ConsensusService, and RaftService unless the log is on etcd.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from rostra.agent.compose.first_index import first_index_of, first_index_without_jumps
+from rostra.agent.config.network import announced_host
+from rostra.agent.context import ProcessContext, Service
+from rostra.agent.process import Role
+from rostra.common.model.addresses import host_port
+from rostra.common.model.commands import check_proposal
+from rostra.common.model.consensus import NearLog
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.refused_peers import RefusedPeers
+from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
+from rostra.v1.raft_pb2_grpc import add_RaftServiceServicer_to_server
+
+if TYPE_CHECKING:  # a process imports only the backend that it uses
+    from rostra.agent.compose.etcd import EtcdFiles
+    from rostra.consensus.etcd.role import EtcdRole
+    from rostra.consensus.raft.role import ConsensusRole
+
+
+def build(process: ProcessContext, members: GossipClient) -> Consensus:
+    settings, handlers = process.settings, Handlers()
+    role: ConsensusRole | EtcdRole
+    helpers: Sequence[Role] = ()
+    near_log = files = None
+    if settings.etcd.is_on:
+        from rostra.agent.compose.etcd import build_on_etcd
+
+        role, files = build_on_etcd(process, members)
+    else:
+        role, helpers = _build_on_raft(process, members)
+        near_log = role.consensus
+        handlers.add(add_RaftServiceServicer_to_server, role.raft_servicer)
+    handlers.add(add_ConsensusServiceServicer_to_server, role.servicer)
+    refused = [RefusedPeers(settings.ports.server, settings.addresses.bind)] if settings.ports.server > 0 else []
+    return Consensus(role=role, parts=(*helpers, role, *refused), handlers=handlers, near_log=near_log, etcd_files=files)
+
+
+class Consensus(Service["ConsensusRole | EtcdRole"], frozen=True, kw_only=True):
+    near_log: NearLog | None
+    """Direct calls to the Raft log, for a catalog in this process."""
+    etcd_files: EtcdFiles | None
+
+
+def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[ConsensusRole, Sequence[Role]]:
+    """Returns the service, and the parts that start before it."""
+    from rostra.consensus.core.timing import scaled_timing
+    from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
+
+    settings, identity, first_tokens = process.settings, process.identity, process.settings.admission.first_tokens
+    has_cluster_file = first_tokens is not None and bool(first_tokens.server_invitation)
+    raft = ConsensusSettings(
+        timing=scaled_timing(settings.server.raft_multiplier),
+        folder=process.path / "consensus" if process.path is not None and not settings.dev else None,
+        expect=settings.server.voters_expected,
+        looks_first=bool(settings.join.start_join or settings.join.retry_join),
+        was_admitted=settings.admission.is_on and not (has_cluster_file or settings.server.voters_expected),
+        is_dev=settings.dev,
+        first_index=first_index_of(settings),
+        first_index_without_jumps=first_index_without_jumps(settings),
+        server_address=host_port(announced_host(settings, identity), settings.ports.server),
+        snapshot_threshold=settings.server.raft_snapshot_threshold,
+        snapshot_interval_s=settings.server.raft_snapshot_interval_s,
+        trailing_logs=settings.server.raft_trailing_logs,
+        check_command=check_proposal,
+    )
+    role = ConsensusRole(identity, raft, members, process.wiring.connector, process.rng)
+
+    def restart_to_join(addresses: Sequence[str]) -> None:
+        """Restarts with the same node ID, because the other cluster's catalog may already have it under this node's name."""
+        process.stop(f"-node-id={identity.id}", *(f"-retry-join={address}" for address in addresses))
+
+    helpers: list[Role] = []
+    if settings.is_joining_dev and {"gossip", "catalog"}.issubset(settings.roles.run):
+        helpers.append(role.build_dev_merge(restart_to_join))
+    if has_cluster_file:
+        from rostra.agent.admission.newcomer import LateAdmission
+
+        helpers.append(LateAdmission(settings, lambda: bool(role.consensus.core.cluster_id)))
+    return role, helpers

@@ -1,0 +1,131 @@
+"""Builds the local service, which manages this node's services, runs their health checks, and runs the configured watches.
+
+Needs:  the views of a catalog; gossip, for user events.
+Ports:  none.
+Offers: AgentService and EventService.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING
+
+from msgspec.structs import asdict
+
+from rostra.agent.compose.views import Views
+from rostra.agent.context import ProcessContext, Service
+from rostra.agent.control import Control
+from rostra.agent.tls.contexts import AgentTls
+from rostra.common.model.servers import consul_service
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.role_clients.maintenance import MaintenanceClient
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.shared_folder import is_in_consuls
+from rostra.local.credentials import CredentialRules
+from rostra.local.role import LocalRole, LocalSettings
+from rostra.local.watches.runner import Watches
+from rostra.v1.agent_pb2_grpc import add_AgentServiceServicer_to_server
+from rostra.v1.event_pb2_grpc import add_EventServiceServicer_to_server
+from rostra.views.limited_reader import LimitedReader
+from rostra.views.reader import Reader
+
+if TYPE_CHECKING:
+    from rostra.gateway.role import GatewayRole
+    from rostra.local.sources.feed import Source
+
+
+def build(process: ProcessContext, members: GossipClient, views: Views, control: Control) -> Service[LocalRole]:
+    settings, hub = process.settings, views.hub
+    reader = LimitedReader(hub, hub.callers, TOKEN.get) if settings.acl.enabled else hub
+    role = LocalRole(
+        node=process.node_record(settings),
+        own=[consul_service(settings.ports.server)] if process.identity.server else [],
+        settings=_settings(process, list(_build_sources(process, views, reader))),
+        reader=reader,
+        writer=hub,
+        agent=control,
+        gossip=members,
+        servers=MaintenanceClient(views.servers),
+        rng=process.rng,
+        tokens=process.tokens,
+        callers=hub.callers,
+        population=hub.population,
+        has_left=lambda: control.is_leaving,
+    )
+    if process.tokens is not None:
+        process.tokens.listen(role.rights_changed)
+    process.reloader.register(process.node_record, apply=role.update_node)
+    process.reloader.register(
+        lambda new: new.discovery,
+        commit=lambda new: role.reload(new.services, new.checks, discard_check_output=new.discard_check_output),
+        always=True,  # the definitions in files replace changes that were made over the API
+    )
+    handlers = Handlers()
+    handlers.add(add_AgentServiceServicer_to_server, role.servicer)
+    handlers.add(add_EventServiceServicer_to_server, role.event_servicer)
+    return Service(role=role, parts=(role,), handlers=handlers, measures={"unsynced": role.lag})
+
+
+def build_watches(
+    process: ProcessContext, views: Views, gateway: Service[GatewayRole] | None, build_http: Callable[[], GatewayRole]
+) -> Service[Watches]:
+    """Builds the watches, which query the HTTP API. Without a ``gateway`` in this process, the first query calls ``build_http``."""
+    if gateway is not None:
+        watches, helpers = Watches(process.settings.watches, gateway.role.connect), []
+    else:
+        from rostra.agent.watch_gateway import WatchGateway
+
+        private = WatchGateway(build_http, None if views.datacenters in views.parts else views.datacenters)
+        watches, helpers = Watches(process.settings.watches, private.connect), [private]
+    process.reloader.register(lambda new: new.watches, apply=watches.reload, always=True)
+    return Service(role=watches, parts=(*helpers, watches))
+
+
+def _settings(process: ProcessContext, sources: list[Source]) -> LocalSettings:
+    discovery, tls = process.settings.discovery, process.settings.tls
+    certificate = process.wiring.certificates.internal_rpc or process.wiring.certificates.https
+    return LocalSettings(
+        **asdict(discovery),
+        folder=process.path / "local" if process.path is not None else None,
+        is_moving=process.path is not None and is_in_consuls(process.path),
+        tls_for_checks=AgentTls(certificate, tls.server_name) if tls.for_checks and certificate is not None else None,
+        sources=sources,
+    )
+
+
+def _build_sources(process: ProcessContext, views: Views, reader: Reader) -> Iterator[Source]:
+    """Yields the enabled sources of further services and checks."""
+    identity, hub, credentials = process.identity, views.hub, CredentialRules(process.tokens)
+
+    def token_or_default(token: str) -> Callable[[], str]:
+        return lambda: credentials.for_registration(token, is_defined=True).secrets[0]
+
+    if (kubernetes := process.settings.kubernetes).enabled:
+        from rostra.common.kubernetes.api import Api
+        from rostra.local.sources.pods import Pods
+
+        yield Pods(Api(kubernetes.kubeconfig), kubernetes.node or identity.name, kubernetes.token, process.rng)
+    if (containers := process.settings.containers).enabled:
+        from rostra.local.checks.dialing import Dialer
+        from rostra.local.checks.docker_engine import DockerEngine
+        from rostra.local.sources.container_clashes import Clashes
+        from rostra.local.sources.container_places import Rules
+        from rostra.local.sources.containers import Containers
+
+        rules = Rules(identity.name, identity.address, containers.all, containers.network, containers.meta_variables)
+        yield Containers(DockerEngine(os.environ, Dialer()), rules, containers.token, Clashes(reader, token_or_default(containers.token)))
+    if (external := process.settings.external_checks).enabled:
+        from rostra.common.role_clients.console import ConsoleClient
+        from rostra.local.external.core import ExternalState
+        from rostra.local.external.driver import ExternalDriver, RunnerSettings
+
+        discovery = process.settings.discovery
+        state = ExternalState(discovery.check_update_interval_s, discovery.check_output_max_size)
+        state.discard_output = discovery.discard_check_output
+        process.reloader.register(lambda new: new.discovery.discard_check_output, apply=partial(setattr, state, "discard_output"))
+        runner = RunnerSettings(node=identity.name, group=external.group, allow=external.allow, token=token_or_default(external.token))
+        limited = LimitedReader(hub, hub.callers, TOKEN.get)  # its token applies even if this agent has no acl block
+        yield ExternalDriver(runner, state, limited, hub, ConsoleClient(views.servers), process.rng)

@@ -1,0 +1,124 @@
+"""Builds the views: the copies of the catalog that dns, the gateway and local share within a process.
+
+They need a catalog: the one in this process, those at ``-catalog``, or the servers that gossip lists.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from rostra.agent.context import Component, ProcessContext, Service
+from rostra.agent.upstream.datacenters import DatacenterViews
+from rostra.agent.upstream.judge import CatalogJudge
+from rostra.agent.upstream.members import ServersByGossip
+from rostra.agent.upstream.wan_addresses import translating_queries
+from rostra.agent.vitals import lag_of_datacenters
+from rostra.common.model.wan_addresses import with_wan_addresses
+from rostra.common.part import Part
+from rostra.common.role_clients.catalog import CatalogClient
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.role_clients.queries import QueryClient
+from rostra.errors import RostraError
+from rostra.views.callers import DownPolicy
+from rostra.views.hub import Hub
+from rostra.views.limits import HubLimits
+from rostra.views.link_hub import LinkHub
+from rostra.views.servers import Servers
+from rostra.views.upstreams import Upstreams
+
+if TYPE_CHECKING:
+    from rostra.catalog.role import CatalogRole
+
+_DOWN_POLICIES: Final = {
+    "deny": DownPolicy.DENY,
+    "allow": DownPolicy.ALLOW,
+    "extend-cache": DownPolicy.KEEP,
+    "async-cache": DownPolicy.KEEP,
+}
+
+
+def build(process: ProcessContext, members: GossipClient, catalog: Service[CatalogRole] | None) -> Views:
+    settings, identity, hold_s = process.settings, process.identity, process.settings.server.rpc_hold_timeout_s
+    discovered: ServersByGossip | None = None
+    if settings.roles.catalog_by_gossip and catalog is None:
+        discovered = _discover_servers(process, members, lambda: hub.connection is not None and hub.contact.known_leader)
+    upstreams = discovered or process.wiring.catalogs()
+    label = "gateway" if process.wiring.is_here("gateway") else "dns" if process.wiring.is_here("dns") else "local"
+    limits = HubLimits(view_bytes=settings.limits.max_view_bytes)
+    shared: dict[str, Any] = {"role": label, "limits": limits, "hold_s": hold_s, "rng": process.rng}
+    down_policy = _DOWN_POLICIES[settings.acl.down_policy] if settings.acl.enabled else None
+    make_hub = partial(Hub, upstreams, identity, down_policy=down_policy, report_only=settings.acl.report_only, **shared)
+    hub: Hub = make_hub(
+        near=catalog.role.near_writer if catalog else None,
+        near_topics=catalog.role.stream_servicer.questions if catalog else None,
+        expects_tokens=process.node_enforces,
+    )
+    servers = Servers(upstreams, hub, hold_s, process.rng)
+    translate = with_wan_addresses if settings.addresses.translate_wan else None
+    datacenters = DatacenterViews(
+        identity.datacenter,
+        CatalogClient(servers),
+        lambda name: make_hub(datacenter=name, translate=translate, expects_tokens=hub.callers.is_on),
+        lambda name: LinkHub(hub, upstreams, identity, datacenter=name, translate=translate, **shared),
+    )
+    hub.follow_datacenters(datacenters.take)
+    if (tokens := process.tokens) is not None:
+        hub.callers.set_recovery(tokens.recovery, identity.name)
+        tokens.listen(lambda: hub.callers.set_recovery(tokens.recovery, identity.name))
+    return Views(
+        # On its own, local needs other datacenters only for watches, which start that part on demand.
+        parts=tuple(filter(None, (discovered, _HubRunner(hub), datacenters if label != "local" else None))),
+        measures={"stale_views": hub.lag, "stale_remote_views": lambda: lag_of_datacenters(datacenters.in_use())},
+        hub=hub,
+        datacenters=datacenters,
+        upstreams=upstreams,
+        servers=servers,
+        queries=(translating_queries(identity.datacenter) if translate else QueryClient)(servers),
+        judge=CatalogJudge(servers, hub.callers),
+    )
+
+
+class Views(Component, frozen=True, kw_only=True):
+    hub: Hub
+    """Reads and writes in this datacenter."""
+    datacenters: DatacenterViews
+    upstreams: Upstreams
+    """The catalogs that the hub can use."""
+    servers: Servers
+    """Sends the requests that no view can answer to the hub's catalog."""
+    queries: QueryClient
+    judge: CatalogJudge
+
+    @property
+    def discovered(self) -> ServersByGossip | None:
+        """The servers in the member list, or None if the catalogs are configured."""
+        return self.upstreams if isinstance(self.upstreams, ServersByGossip) else None
+
+
+def _discover_servers(process: ProcessContext, members: GossipClient, is_served: Callable[[], bool]) -> ServersByGossip:
+    settings, connector = process.settings, process.wiring.connector
+    if settings.roles.is_replica:
+        from rostra.agent.replica.servers import ServersOfReplica
+
+        return ServersOfReplica(members, process.identity, connector, settings.roles.servers, settings.ports.server, is_served)
+    return ServersByGossip(members, process.identity, connector, tuple(dict.fromkeys(settings.join.start_join + settings.join.retry_join)))
+
+
+class _HubRunner(Part):
+    name = "views"
+
+    def __init__(self, hub: Hub) -> None:
+        self._hub = hub
+
+    @property
+    def ready(self) -> bool:
+        return self._hub.ready
+
+    async def run(self) -> None:
+        await self._hub.run()
+        raise RostraError("the views ended unexpectedly")
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return self._hub.stats()

@@ -1,0 +1,139 @@
+"""What every builder takes, and what it returns."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Generic, TypeVar
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from rostra.agent.config import Settings
+from rostra.agent.folder import DataFolder
+from rostra.agent.process import Role
+from rostra.agent.reloading import Reloader
+from rostra.agent.tokens import AgentTokens
+from rostra.agent.vitals import Measure
+from rostra.agent.wiring import Wiring
+from rostra.common.listening import OWN_PORTS, Ownership, Ports
+from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
+from rostra.common.model.identity import Identity
+from rostra.common.model.servers import tagged_addresses
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.health import Readiness
+from rostra.common.rpc.rates import Rates, RateSettings
+from rostra.common.rpc.who_may_call import SERVICES_OF
+from rostra.common.rpc.write_queue import WriteQueue
+
+R_co = TypeVar("R_co", bound=Role, covariant=True)
+
+
+class ProcessContext(Struct, frozen=True, kw_only=True):
+    """The facts of a process, which are known before any service is built."""
+
+    settings: Settings
+    """The settings at startup. ``reloader`` provides later values."""
+    reloader: Reloader
+    identity: Identity
+    wiring: Wiring
+    stop: Callable[..., None]
+    """Stops the process. If flags are passed, it restarts with them."""
+    folder: DataFolder | None = None
+    tokens: AgentTokens | None = None
+    """None if this process has no ``acl`` block."""
+    node_enforces: bool = False
+    """Whether the node's gossip service enforces ACLs, although this process has no ``acl`` block."""
+    rng: random.Random = field(default_factory=random.Random)
+    rates: Rates = field(default_factory=Rates)
+
+    def __post_init__(self) -> None:
+        self.rates.writes = WriteQueue(self.settings.server.rpc_hold_timeout_s, self.identity.datacenter)
+        self.rates.configure(self._rate_settings(self.settings))
+        self.reloader.register(self._rate_settings, apply=self.rates.configure)
+        if self.tokens is not None:
+            self.reloader.register(lambda new: new.acl.tokens, prepare=self.tokens.prepare, always=True)
+
+    @property
+    def path(self) -> Path | None:
+        """The data directory, or None if nothing is stored."""
+        return self.folder.path if self.folder is not None else None
+
+    @property
+    def is_nodeless(self) -> bool:
+        """Whether this is a replica, or a gateway that has only ``-catalog``."""
+        roles = self.settings.roles
+        return roles.is_replica or ("gateway" in roles.run and not self.wiring.reaches("gossip") and not roles.catalog_by_gossip)
+
+    def ports(self, role: str) -> Ports:
+        """Returns the object that opens a service's ports for clients."""
+        return self.folder.ports(role) if self.folder is not None else OWN_PORTS
+
+    def gossip(self) -> GossipClient:
+        return GossipClient(self.wiring.channel("gossip"))
+
+    def dns_token(self) -> str:
+        return self.tokens.for_dns if self.tokens is not None else ""
+
+    def node_record(self, settings: Settings) -> Node:
+        """Returns the node's record for the catalog."""
+        identity = self.identity
+        return Node(
+            name=identity.name,
+            address=identity.address,
+            id=identity.id,
+            tagged_addresses=tagged_addresses(identity.address, identity.wan_address) | settings.addresses.tagged,
+            meta={**NO_SEGMENT, **settings.identity.node_meta},
+            locality=locality_of(settings.identity.region, settings.identity.zone),
+        )
+
+    def _rate_settings(self, settings: Settings) -> RateSettings:
+        """Returns the limits of this process. ``rpc_rate`` applies to clients and watches, and ``request_limits`` to a catalog."""
+        limits, runs, rates = settings.limits, self.wiring.is_here, RateSettings()
+        if runs("gateway") or runs("local"):
+            rates = replace(rates, rpc_rate=limits.rpc_rate, rpc_max_burst=limits.rpc_max_burst)
+        if runs("catalog"):
+            rates = replace(rates, mode=limits.request_mode, read_rate=limits.read_rate, write_rate=limits.write_rate)
+        return rates
+
+
+class Component(Struct, frozen=True, kw_only=True):
+    """The result of a builder."""
+
+    parts: Sequence[Role] = ()
+    """What the process runs, in order of start."""
+    handlers: Handlers = field(default_factory=Handlers)
+    """The gRPC methods that it offers."""
+    measures: Mapping[str, Measure] = {}
+    """The delays that ``rostra.agent.vitals`` monitors, by kind of problem."""
+
+
+class Service(Component, Generic[R_co], frozen=True, kw_only=True):
+    """A component that runs a service. ``role`` is the part that implements it."""
+
+    role: R_co
+
+
+def combine(*components: Component | None) -> Component:
+    """Joins the components in this order, and skips None."""
+    present = [each for each in components if each is not None]
+    return Component(
+        parts=tuple(part for each in present for part in each.parts),
+        handlers=Handlers({path: method for each in present for path, method in each.handlers.methods.items()}),
+        measures={kind: measure for each in present for kind, measure in each.measures.items()},
+    )
+
+
+def readiness_of(*services: Service[Role] | None) -> Readiness:
+    """Returns what gRPC health checks report for these services."""
+    roles = [each.role for each in services if each is not None]
+    return {f"rostra.v1.{name}": partial(getattr, role, "ready") for role in roles for name in SERVICES_OF[role.name]}
+
+
+def socket_ownership(settings: Settings) -> Ownership:
+    """Returns user, group and mode of the unix sockets for clients. By default only their owner can use them."""
+    addresses = settings.addresses
+    return Ownership.of(addresses.socket_user, addresses.socket_group, addresses.socket_mode or "0600")
