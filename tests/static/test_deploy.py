@@ -33,7 +33,7 @@ from .deploy_files import DEPLOY, SPLIT, documents
 COMPOSE = sorted((DEPLOY / "docker").glob("compose*.yaml"))
 MACHINE = DEPLOY / "docker" / "compose-machine.yaml"
 REPLICAS = DEPLOY / "docker" / "compose-replicas.yaml"
-CLUSTERS = [file for file in COMPOSE if file not in (MACHINE, REPLICAS, SPLIT)]
+CLUSTERS = [file for file in COMPOSE if file not in (MACHINE, REPLICAS, SPLIT) and file.name != "compose-five.yaml"]
 EXPOSURE_MAX = 2.0
 """Of ``systemd-analyze security``, from 0 (confined) to 10 (unsafe)."""
 OPEN_DOOR = re.compile("neither encrypted nor authenticated|this is the only server")

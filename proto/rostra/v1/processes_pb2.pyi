@@ -74,6 +74,8 @@ class RoleProcess(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     HOSTNAME_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    PROCESS_FIELD_NUMBER: _builtins.int
     role: _builtins.str
     """One of NodeProcess.roles."""
     state: _builtins.str
@@ -81,7 +83,11 @@ class RoleProcess(_message.Message):
     hostname: _builtins.str
     """Empty if the process has never reported."""
     address: _builtins.str
-    """The advertised IP address of the process, if it has one."""
+    """The IP address that the process advertises or listens on, if it has one."""
+    version: _builtins.str
+    """The rostra version of the process. Empty if it has never reported, or if consensus runs a version before 0.9."""
+    process: _builtins.str
+    """As NodeProcess.name. Empty if consensus runs a version before 0.9."""
     def __init__(
         self,
         *,
@@ -89,10 +95,12 @@ class RoleProcess(_message.Message):
         state: _builtins.str = ...,
         hostname: _builtins.str = ...,
         address: _builtins.str = ...,
+        version: _builtins.str = ...,
+        process: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "hostname", b"hostname", "role", b"role", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "hostname", b"hostname", "process", b"process", "role", b"role", "state", b"state", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -14,6 +14,7 @@ from typing import Final
 from grpc import aio
 
 from rostra.agent.config.effective import described
+from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.context import ProcessContext
 from rostra.agent.departure import Consensus, hand_over, pass_on_vote, try_to_leave_raft
 from rostra.agent.host import host_facts
@@ -116,7 +117,7 @@ class Control:
     async def stop(self) -> None:
         """Ends the process without leaving the cluster. A leader first transfers its leadership; the process ends even if this fails."""
         try:
-            if self._consensus is not None:
+            if self._consensus is not None and self._process.settings.roles.run[0] not in WITHOUT_DOOR:  # a server leads without those
                 await self._pass_on_vote(self._consensus)
                 await hand_over(self._consensus)
         finally:
@@ -158,7 +159,7 @@ class Control:
             self._ending = asyncio.create_task(self._end_after(stay_s, is_for_all), name="end")
 
     async def _find_consensus(self) -> Consensus | None:
-        """Finds consensus without ``-consensus``. ``stop`` does not use this, because stopping a gateway must not move the leadership."""
+        """Finds consensus without ``-consensus``: in the data directory, or in the node's process list."""
         path, wiring = self._process.path, self._process.wiring
         if path is not None and await on_disk((path / "consensus.sock").is_socket):
             return _consensus_at(wiring.socket(path / "consensus.sock"))

@@ -59,8 +59,8 @@ class DataFolder:
             if is_shared:
                 self._names[role] = self._free_name(role)
 
-    def node_id(self) -> str:
-        """Returns the UUID of this node, which is created at the first start."""
+    def node_id(self, initial: str = "") -> str:
+        """Returns the UUID of this node. At the first start, it stores ``initial`` or a random one."""
         file = self.path / "node-id"
         if file.exists():
             text = as_utf8(file.read_bytes()).decode(errors="replace").strip()
@@ -72,7 +72,7 @@ class DataFolder:
                     f"{file}: {shown!r} is not a UUID. Start once with -node-id set to the ID that rostra catalog nodes -detailed shows "
                     "for this node, or remove the file to become a new node"
                 ) from None
-        node_id = str(uuid.uuid4())
+        node_id = initial or str(uuid.uuid4())
         self.keep_node_id(node_id)
         return node_id
 

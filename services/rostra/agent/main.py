@@ -26,11 +26,11 @@ import socket
 import sys
 import traceback
 import uuid
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 import uvloop
 
@@ -69,6 +69,8 @@ if TYPE_CHECKING:
     from rostra.agent.layout.identity import NodeIdentity
 
 log = logging.getLogger("rostra.agent")
+
+T = TypeVar("T")
 
 
 def main(argv: Sequence[str], role: str | None) -> int:
@@ -134,6 +136,7 @@ class _Agent:
         self._role = role
         self._manager = manager
         self._loaded = self._load()
+        self._logged: set[str] = set()
         self._waiting = WaitingPort(self._loaded.settings.telemetry.metrics_addr)
         self._remote_identity: NodeIdentity | None = None
         """Gets the node's identity from gossip, if that runs in another process."""
@@ -159,6 +162,17 @@ class _Agent:
     def _load(self) -> Loaded:
         return load(self._argv, dict(os.environ), role=self._role)
 
+    def _log_warnings(self) -> None:
+        for warning in self._loaded.warnings:
+            if warning not in self._logged:
+                log.warning("%s", warning)
+        self._logged.update(self._loaded.warnings)
+
+    async def _wait_for(self, what: str, work: Awaitable[T]) -> T:
+        self._log_warnings()  # one of them may explain why the wait never ends
+        self._manager.waiting(what)
+        return await self._waiting.during(what, work)
+
     async def _open_directory(self, files: ExitStack) -> DataFolder | None:
         """Prepares and locks the data directory. In a secure cluster, this first waits until the node has its certificate."""
         settings, folder = self._loaded.settings, None
@@ -174,8 +188,7 @@ class _Agent:
         if settings.keeps_certificates:
             from rostra.agent.admission.entry import enter
 
-            self._manager.waiting("admission to the cluster")
-            await self._waiting.during("admission to the cluster", enter(self._loaded, external_log(settings)))
+            await self._wait_for("admission to the cluster", enter(self._loaded, external_log(settings)))
             self._manager.starting()
             self._loaded = self._load()
             settings = self._loaded.settings
@@ -198,9 +211,8 @@ class _Agent:
         if not wiring.is_here("gossip") and wiring.addresses("gossip"):
             from rostra.agent.layout.identity import NodeIdentity
 
-            self._manager.waiting("gossip")
             self._remote_identity = NodeIdentity(self._loaded, wiring, path)
-            facts = await self._waiting.during("gossip", self._remote_identity.find(partial(_own_identity, settings, None)))
+            facts = await self._wait_for("gossip", self._remote_identity.find(partial(_own_identity, settings, None)))
             identity, node_enforces = facts.identity, facts.enforces
             if not identity.server and "upstreams.catalog" not in self._loaded.given:
                 settings = wiring.use_servers()
@@ -252,8 +264,7 @@ class _Agent:
         settings = context.settings
         if self._role is None:
             logs.show(banner(settings, context.identity))
-        for warning in self._loaded.warnings:
-            log.warning("%s", warning)
+        self._log_warnings()
         self._certificates.warn()
         has_scripts = settings.discovery.enable_script_checks or settings.discovery.enable_local_script_checks
         if has_scripts and "local" in settings.roles.run and self._manager.listens:
@@ -301,16 +312,20 @@ def _configure_logs(settings: Logs) -> None:
 def _own_identity(settings: Settings, folder: DataFolder | None) -> Identity:
     """Returns the identity from the settings and the data directory, for a process that cannot get it from another one."""
     node_id = settings.identity.node_id
+    name, datacenter = settings.identity.node_name or socket.gethostname(), settings.identity.datacenter or "dc1"
+    initial = ""
+    if settings.roles.spans_hosts and settings.server.enabled:  # the Raft log on another host needs the same ID if this directory is lost
+        initial = str(uuid.uuid5(uuid.NAMESPACE_DNS, f"{name}.node.{datacenter}.rostra".lower()))
     if folder is None:
-        node_id = node_id or str(uuid.uuid4())
+        node_id = node_id or initial or str(uuid.uuid4())
     elif node_id:
         folder.keep_node_id(node_id)
     else:
-        node_id = folder.node_id()
+        node_id = folder.node_id(initial)
     return Identity(
-        name=settings.identity.node_name or socket.gethostname(),
+        name=name,
         id=node_id,
-        datacenter=settings.identity.datacenter or "dc1",
+        datacenter=datacenter,
         address=settings.addresses.advertise,
         wan_address=settings.addresses.advertise_wan,
         server=settings.server.enabled,

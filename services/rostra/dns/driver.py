@@ -11,6 +11,7 @@ from typing import Final
 
 from rostra.common.accepting import Listener
 from rostra.common.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports, remove_closed_socket
+from rostra.common.telemetry.troubles import report_taken_port
 from rostra.dns.datagram import DatagramDoor
 from rostra.dns.responder import Responder
 from rostra.dns.stream import Connection, Connections
@@ -101,7 +102,7 @@ class Driver:
         except AddressTaken as error:
             if not settings.is_port_optional:
                 raise
-            log.warning("%s; it stays closed, since no setting asks for it", error)
+            report_taken_port(error)
             return
         self._unserved += [(udp, None), (tcp, None)]
         self.endpoints += ((address, udp.getsockname()[1]),)

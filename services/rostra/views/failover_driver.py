@@ -12,6 +12,7 @@ from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.role_clients.messages import REPORT_S
 from rostra.common.rpc.status import drop_tracebacks
+from rostra.common.telemetry.logs import TRACE
 from rostra.errors import NoLeader, NoServers, NotConnected, NotServed, RostraError, Unavailable
 from rostra.views import metrics
 from rostra.views.causes import Causes
@@ -71,6 +72,7 @@ class FailoverDriver:
         self._due = asyncio.Event()
         self._due_at = 0.0
         self._connected = asyncio.Event()
+        self._last_error = ""
         self._streams: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
         """The task for each server, and the event that lets it use its stream."""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -171,7 +173,9 @@ class FailoverDriver:
                 del self._streams[address]
                 self.failover.failed(address, asyncio.get_running_loop().time())
                 # Only the first failure is logged at INFO, because further attempts follow too quickly to report each one to an operator.
-                level, event = (logging.INFO, "catalog lost") if chosen.is_set() else (logging.DEBUG, "catalog not reached")
+                is_new, self._last_error = str(error) != self._last_error, str(error)
+                quiet = logging.DEBUG if is_new else TRACE
+                level, event = (logging.INFO, "catalog lost") if chosen.is_set() else (quiet, "catalog not reached")
                 self._count_loss(level, event, {"upstream": address, "error": str(error)})
                 refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
                 self.causes.note(address, NotConnected(address, refusal) if refusal and isinstance(error, NotConnected) else error)

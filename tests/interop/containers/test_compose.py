@@ -56,6 +56,27 @@ def test_a_cluster_is_closed_and_survives_new_addresses(name: str) -> None:
 
 
 @with_image
+def test_five_containers_form_a_durable_server():
+    file = image.DOCKER / "compose-five.yaml"
+    with machine_with(image.archive()) as machine:
+        rostra = functools.partial(machine.run, sys.executable, "-m", "rostra")
+        machine.compose(file, "up", "--detach")
+        status = eventually(lambda: rostra("status"), LIMIT_S)
+        assert [f"{address}:85" in status for address in set(addresses(machine).values())] == [True] * 5, status
+        assert "<title>" in curl(machine, "/ui/", "--fail")
+        service = '{"Name": "web", "Address": "10.1.2.3", "Check": {"TCP": "dns:8600", "Interval": "1s"}}'
+        curl(machine, "/v1/agent/service/register", "--fail", "-XPUT", "-d", service)
+        rostra("kv", "put", "a", "kept")
+
+        machine.compose(file, "down")
+        machine.podman("volume", "rm", *(f"rostra-five_{name}" for name in ("gossip", "catalog", "dns")))
+        machine.compose(file, "up", "--detach")
+        eventually(lambda: rostra("status"), LIMIT_S)
+        assert rostra("kv", "get", "a") == "kept"
+        eventually(lambda: machine.run("dig", "@127.0.0.1", "-p", "8600", "+short", "web.service.consul") == "10.1.2.3", LIMIT_S)
+
+
+@with_image
 def test_the_volumes_of_an_open_cluster_are_left_alone_and_its_backup_moves() -> None:
     file = image.DOCKER / "compose.yaml"
     released = RELEASES["0.3.0"]

@@ -15,7 +15,7 @@ from ..harness import prepared
 from ..harness.program import Program
 
 ROOT = Path(__file__).parents[3]
-PLAYERS = {"hosts.md": "hosts_scene", "datacenters.md": "datacenters_scene"}
+PLAYERS = {"hosts.md": "hosts_scene", "datacenters.md": "datacenters_scene", "journey": "journey_scene"}
 """By page, the module that plays it on a special network, or then goes on with its cluster."""
 NAMESPACE = ("unshare", "--user", "--map-root-user", "--net", "--uts", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 LIMIT_S = 600

@@ -9,13 +9,13 @@ import pytest
 from rostra.agent.config.help import help_text
 from rostra.cli.main import COMMANDS, dispatch
 
-from ..harness.deployment import FIVE, ROLES
+from ..harness.deployment import FIVE
 from ..pages.launch import ROOT, play
 from ..pages.page import steps
 
 pytestmark = [pytest.mark.process, pytest.mark.ci]
 
-PASSES_STATUS = "<!-- try until: is well -->\n```sh\nrostra status && rostra lock job true\n```\n"
+PASSES_STATUS = "<!-- try until: is well -->\n```sh\nrostra status && rostra lock job true && rostra services register -name web\n```\n"
 RUN_BY_OTHER_TESTS = {"rostra login -method company -type oidc -token-sink-file token"}
 """tests/interop/oidc runs this one with a real provider."""
 
@@ -25,8 +25,12 @@ def examples_in(text):
 
 
 def on_one_host():
-    lines = "\n".join(examples_in(help_text(role))[-2] for role in ROLES)
+    lines = "\n".join(examples_in(help_text(role))[-2] for role in FIVE)
     return f"<!-- run each -->\n```sh\n{lines}\n```\n{PASSES_STATUS}"
+
+
+def with_local():
+    return on_one_host().replace(" -full-gateway", "").replace("```sh\n", f"```sh\n{examples_in(help_text('local'))[0]}\n", 1)
 
 
 def for_development():
@@ -36,16 +40,16 @@ def for_development():
 
 
 def on_separate_hosts():
-    page = "".join(f"<!-- run on {role} -->\n```sh\nmkdir {role}; cd {role}; {examples_in(help_text(role))[-1]}\n```\n" for role in ROLES)
+    page = "".join(f"<!-- run on {role} -->\n```sh\nmkdir {role}; cd {role}; {examples_in(help_text(role))[-1]}\n```\n" for role in FIVE)
     page += PASSES_STATUS.replace("until", "until on gateway")
     page += "<!-- try until on gateway: GOSSIP -->\n```sh\ndig @DNS -p 8600 gossip.node.consul +short\n```\n"
-    for number, role in enumerate(ROLES, 1):
+    for number, role in enumerate(FIVE, 1):
         page = page.replace(role.upper(), f"10.0.0.{number}")
     return page
 
 
 @pytest.mark.interop("unshare", "nsenter", "ip", "hostname", "dig")
-@pytest.mark.parametrize("layout", [for_development, on_one_host, on_separate_hosts])
+@pytest.mark.parametrize("layout", [for_development, on_one_host, with_local, on_separate_hosts])
 def test_the_examples_of_the_roles_form_a_healthy_server(layout, tmp_path):
     (tmp_path / "help.md").write_text(layout())
     play(tmp_path / "help.md", tmp_path)

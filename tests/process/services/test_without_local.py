@@ -24,7 +24,7 @@ def run(node, *arguments):
 def node(request, tmp_path):
     ports, data = Ports.free(), tmp_path / "d"
     start = ["-init", f"-admission-port={free_port()}"] if request.param == "secure" else ["-bootstrap"]
-    flags = ["-server", *start, "-node=five", f"-bind={HOST}", f"-data-dir={data}", *ports.flags()]
+    flags = ["-server", *start, "-node=five", f"-bind={HOST}", f"-data-dir={data}", f"-config-dir={tmp_path}", *ports.flags()]
     node = Deployment(tmp_path, "five", ports, {role: [role, *flags] for role in ROLES}, data)
     try:
         for role in FIVE:
@@ -44,7 +44,10 @@ def test_everything_works_except_what_needs_local(node):
     assert node.cli("lock", "job", "echo held") == "held\n"
     assert '"consul"' in node.cli("watch", "-type=services")
     assert "leader = true" in node.cli("info")
+    (node.folder / "meta.hcl").write_text('node_meta { rack = "r1" }')
     node.cli("reload")
+    if node.api.token:  # only a secure node registers itself without local
+        eventually(lambda: node.api.get("/v1/catalog/nodes?node-meta=rack:r1").json(), SOON_S)
     assert call(node.grpc_address, "AgentService/GetSelf", node.api.token).node.name == "five"
     for command in (("services", "register", "-name=web"), ("maint", "-enable"), ("watch", "-type=event")):
         assert re.search("501.*rostra local", run(node, *command).stderr)

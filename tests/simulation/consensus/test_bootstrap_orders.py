@@ -77,7 +77,9 @@ class Machine:
             connector=SimpleNamespace(connect=partial(Channel, self.world)),
             with_ticket=lambda channel, node_id: contextlib.nullcontext(channel),
             others=self.others,
+            is_current=True,
         )
+        self.gossip = surroundings
         bootstrapper = Bootstrapper(
             consensus=self.consensus,
             promises=self.promises,
@@ -267,3 +269,16 @@ async def test_an_admitted_server_neither_counts_for_a_bootstrap_nor_blocks_it(e
     last.servicer = RaftServicer(last.consensus, last.identity, Promises(last.consensus, None, 0, was_admitted=True))
     await world.connect(world.machines)
     assert len(world.clusters) == clusters
+
+
+@in_virtual_time
+async def test_a_single_server_starts_no_cluster_while_its_gossip_is_silent():
+    world = World(random.Random(0), [1])
+    [server] = world.machines
+    server.start()
+    server.gossip.is_current = False
+    await asyncio.sleep(60)
+    assert not server.consensus.core.cluster_id
+    server.gossip.is_current = True
+    await server.task
+    assert server.consensus.core.cluster_id

@@ -35,8 +35,9 @@ class RoleReports:
         self._results: dict[_Key, tuple[float, Report]] = {}
         self._queries: dict[_Key, asyncio.Task[None]] = {}
 
-    async def latest(self, addresses: Mapping[str, str]) -> dict[str, Report]:
-        """Returns the latest result for each server, by name. Beyond ``MAX_QUERIES`` running queries, servers remain pending."""
+    async def latest(self, addresses: Mapping[str, str], *, refresh_s: float = 0.0) -> dict[str, Report]:
+        """Returns the latest result for each server, by name. Beyond ``MAX_QUERIES`` running queries, servers remain pending.
+        With ``refresh_s``, it waits that long for all running queries."""
         now = asyncio.get_running_loop().time()
         self._results = {key: (at, report) for key, (at, report) in self._results.items() if now - at < MAX_AGE_S}
         keys = [_Key(TOKEN.get(), node, address) for node, address in addresses.items()]
@@ -48,7 +49,9 @@ class RoleReports:
             self._queries[key] = asyncio.create_task(self._query(key), name=f"roles of {key.node}")
             if key not in self._results:
                 first.append(self._queries[key])
-        if first:
+        if refresh_s and (running := [self._queries[key] for key in keys if key in self._queries]):
+            await asyncio.wait(running, timeout=refresh_s)
+        elif first:
             await asyncio.wait(first, timeout=FIRST_WAIT_S)
         return {key.node: self._results[key][1] if key in self._results else NoReport.PENDING for key in keys}
 

@@ -46,6 +46,23 @@ def with_roles(servers: Sequence[Fields], members: Sequence[Member], reports: Ma
     return [_row(server, by_name.get(server["name"]), reports.get(server["name"], NoReport.PENDING)) for server in servers]
 
 
+def split_processes(reports: Mapping[str, Report]) -> list[Fields]:
+    """Returns a row for each process of the servers that have several. If there are any, servers without a report are listed as unknown."""
+    rows: list[Fields] = []
+    unknown: list[Fields] = []
+    for server, report in sorted(reports.items()):
+        if isinstance(report, NoReport):
+            unknown.append({"server": server, "roles": [], "state": ProcessState.UNKNOWN.value, "version": "", "address": "", "host": ""})
+            continue
+        processes: dict[tuple[str, str], Fields] = {}
+        for each in report:
+            facts = {"state": each.state.value, "version": each.version, "address": each.address, "host": each.hostname}
+            processes.setdefault((each.process, each.hostname), {"server": server, "roles": [], **facts})["roles"].append(each.role)
+        if len(processes) > 1:
+            rows += processes.values()
+    return rows + unknown if rows else []
+
+
 def _row(server: Fields, member: Member | None, report: Report) -> Fields:
     processes, reason = ((), report) if isinstance(report, NoReport) else (report, NoReport.NO_GOSSIP)
     is_reported = _is_complete(processes)
@@ -54,7 +71,9 @@ def _row(server: Fields, member: Member | None, report: Report) -> Fields:
     roles = _inferred(server, member)
     for role, fields in roles.items():
         fields["processes"] = [
-            {"state": each.state.value, "hostname": each.hostname, "address": each.address} for each in processes if each.role == role
+            {"state": each.state.value, "hostname": each.hostname, "address": each.address, "version": each.version}
+            for each in processes
+            if each.role == role
         ]
         if (state := role_state(role, processes)) is not None:
             fields["state"] = state.value

@@ -11,7 +11,7 @@ from typing import Final
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.autopilot import AutopilotState
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import CLUSTER_TAG, is_server, may_belong_to
+from rostra.common.model.servers import CLUSTER_TAG, is_server, may_belong_to, server_address
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import NoPath, RostraError
 from rostra.gateway.api.base.remote_datacenters import no_path
@@ -22,7 +22,7 @@ from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.role_reports import RoleReports
-from rostra.gateway.console.roles import NoReport, Report, with_roles
+from rostra.gateway.console.roles import NoReport, Report, split_processes, with_roles
 from rostra.gateway.http.request import Request
 
 ANSWER_S: Final = 2.0
@@ -70,6 +70,14 @@ class Situation(Subject):
         if self._lists.elsewhere(request):
             return dict.fromkeys(addresses, NoReport.OTHER_DATACENTER)
         return {} if self._role_reports is None else await self._role_reports.latest(addresses)
+
+    async def server_processes(self, request: Request, members: Sequence[Member]) -> list[Fields]:
+        """The processes of the other live servers that run as separate services. It needs ``operator:read``."""
+        if self._role_reports is None or hidden_from(request, operator=""):
+            return []
+        servers = [each for each in self._here(request, members)[1] if each.status is MemberStatus.ALIVE]
+        addresses = {each.name: server_address(each) for each in servers if each.name != self._settings.node_name}
+        return split_processes(await self._role_reports.latest(addresses, refresh_s=ANSWER_S))
 
     async def cluster_of(self, request: Request, members: Sequence[Member] | None) -> Fields:
         """``cluster``, for a result of ``members``."""

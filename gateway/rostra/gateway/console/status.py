@@ -73,6 +73,7 @@ class Status(Subject):
             connected: list[ConnectedReplica] = []
             runners = tasks.create_task(self._of_runners(request, connected))
             judged = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
+            of_servers = await self._situation.server_processes(request, await members or ())
         found = {subject: task.result() for subject, task in judged.items()}
         if (older := of_older_agents(visible(members.result() or (), request), settings.datacenter)) is not None:
             found["servers"] = verdicts.merged(found["servers"], older)
@@ -92,6 +93,7 @@ class Status(Subject):
             "state": verdicts.worst(each.state for each in found.values()),
             "verdicts": [{"subject": subject, **msgspec.structs.asdict(each)} for subject, each in found.items()],
             "services": [{key: value for key, value in msgspec.to_builtins(each).items() if key not in _JUDGED} for each in processes],
+            "server_services": of_servers,
             "replicas": _with_versions(replicas.result(), connected),
             "gossip_encrypted": encrypted.result(),
             "hidden": hidden,

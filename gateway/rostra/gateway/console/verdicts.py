@@ -12,7 +12,7 @@ from msgspec import Struct
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions
 from rostra.common.model.members import MemberStatus
-from rostra.common.model.processes import NodeProcess, ProcessState
+from rostra.common.model.processes import LOST_LOCAL, NodeProcess, ProcessState
 from rostra.errors import FOR_CLIENTS
 from rostra.gateway.console.messages import Fields
 
@@ -31,7 +31,7 @@ ON_ETCD: Final = "The log is on etcd."
 CHECK_ETCD: Final = (
     "Check that etcd is healthy, has space, and accepts the servers' credentials: etcdctl endpoint status. A server's log shows the cause."
 )
-WITHOUT_LOCAL: Final = "To register services and run health checks on this node, also start rostra local."
+WITHOUT_LOCAL: Final = "To register services and run health checks on this node, also start rostra local, or use -full-gateway."
 BOOTSTRAP: Final = (
     "Start gossip with -server. For a new cluster, gossip and consensus also need -bootstrap or -bootstrap-expect; "
     "for an existing one, gossip needs -retry-join."
@@ -136,9 +136,10 @@ def of_services(processes: Sequence[NodeProcess]) -> Verdict:
     served = {role for each in processes if each.state.is_up for role in each.roles}
     if gone := [each for each in processes if each.state in (ProcessState.DOWN, ProcessState.STOPPED)]:
         state = State.WARNING if all(served.issuperset(each.roles) for each in gone) else State.CRITICAL
-        return Verdict(
-            state, _states(gone), f"Start {', '.join(each.name for each in gone)} again. The agent log shows why a process exited."
-        )
+        advice = f"Start {', '.join(each.name for each in gone)} again. The agent log shows why a process exited."
+        if any(each.roles == ("local",) for each in gone):
+            advice += f" {LOST_LOCAL}"
+        return Verdict(state, _states(gone), advice)
     if waiting := [each for each in processes if each.state is ProcessState.WAITING]:
         return Verdict(
             State.WARNING, _states(waiting), "If this persists, fix the servers first, then check the agent log for what is missing."
@@ -151,7 +152,8 @@ def of_services(processes: Sequence[NodeProcess]) -> Verdict:
 
 
 def _states(processes: Sequence[NodeProcess]) -> str:
-    return " ".join(f"{each.name} is {each.state.value}{each.reason and ': '}{each.reason}." for each in processes)
+    reasons = ((each, f": {each.reason}" if each.reason and each.state is not ProcessState.STOPPED else "") for each in processes)
+    return " ".join(f"{each.name} is {each.state.value}{reason}." for each, reason in reasons)
 
 
 _BY_HAND: Final = "Replace the files, then run rostra reload on each of these nodes."

@@ -25,6 +25,7 @@ from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.rates import Rates
 from rostra.common.rpc.who_may_call import SERVICES_OF, XDS_SERVICE, Listener
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
+from rostra.common.telemetry.troubles import report_taken_port
 from rostra.gateway.api.base.upstreams import OwnTokens
 from rostra.gateway.grpc_port.alternatives import explain_missing
 from rostra.gateway.grpc_port.consensus_servicer import CONSENSUS_SERVICE, PublicConsensus
@@ -99,7 +100,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
         only_while(backends.is_in_service, {service: check for service, check in ready.items() if service in ("", *handlers.services)}),
         credentials,
         ownership=settings.unix_sockets,
-        is_optional=settings.is_port_optional,
+        if_taken=report_taken_port if settings.is_port_optional else None,
         is_public=True,
         ports=ports,
         max_connections=int(open_files_limit() * GRPC_SHARE),

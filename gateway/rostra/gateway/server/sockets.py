@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import socket
 import ssl
 from functools import partial
@@ -12,12 +11,11 @@ from typing import Final
 from rostra.common.accepting import Listener
 from rostra.common.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports, remove_closed_socket
 from rostra.common.model.addresses import host_port
+from rostra.common.telemetry.troubles import report_taken_port
 from rostra.errors import AddressTaken
 from rostra.gateway.server.door import Door
 from rostra.gateway.server.protocol import HttpProtocol
 from rostra.gateway.settings import GatewaySettings
-
-log = logging.getLogger("rostra.gateway")
 
 _FULL: Final = b"Too many connections: this agent reserves its remaining file descriptors for the Raft log and for peers"
 REFUSAL: Final = (
@@ -61,7 +59,7 @@ class Sockets:
         except AddressTaken as error:
             if address.startswith(UNIX) or not self._settings.is_http_port_optional:
                 raise
-            log.warning("%s; it stays closed, since no setting asks for it", error)
+            report_taken_port(error)
 
     def _bind(self, kind: str, address: str, port: int, tls: ssl.SSLContext | None = None) -> str:
         """Listens at an IP address or ``unix://PATH``. Returns the address with its actual port."""

@@ -1,4 +1,4 @@
-"""Refers callers from the other hosts of a split server to its catalog (docs/design/split-servers.md#finding-admission)."""
+"""Refers callers from the other hosts of a split server to its catalog (docs/design/processes.md#finding-admission)."""
 
 from __future__ import annotations
 

@@ -64,7 +64,7 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
         timing=scaled_timing(settings.server.raft_multiplier),
         folder=process.path / "consensus" if process.path is not None and not settings.dev else None,
         expect=settings.server.voters_expected,
-        looks_first=bool(settings.join.start_join or settings.join.retry_join),
+        looks_first=_may_know_servers(process),
         was_admitted=settings.admission.is_on and not (has_cluster_file or settings.server.voters_expected),
         is_dev=settings.dev,
         first_index=first_index_of(settings),
@@ -89,3 +89,11 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
 
         helpers.append(LateAdmission(settings, lambda: bool(role.consensus.core.cluster_id)))
     return role, helpers
+
+
+def _may_know_servers(process: ProcessContext) -> bool:
+    """Whether gossip may show an existing cluster. It cannot if it starts in this process, without join addresses or stored peers."""
+    settings = process.settings
+    has_run_before = process.path is not None and any(process.path.glob("gossip/*peers*"))
+    may_have_members = not settings.dev and (has_run_before or not process.wiring.is_here("gossip"))
+    return bool(settings.join.start_join or settings.join.retry_join) or may_have_members

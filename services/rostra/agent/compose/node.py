@@ -46,7 +46,8 @@ def build(process: ProcessContext, members: GossipClient) -> NodeLink:
     first_tags: Mapping[str, Mapping[str, str]] = {}
     if wiring.is_here("gossip"):
         has_wan = identity.server and settings.ports.serf_wan > 0
-        relay = Relay(own, members, process.path, wiring.socket, identity, has_wan=has_wan, admits=settings.admission.issues)
+        admits, has_services = settings.admission.issues, partial(_has_services, process)
+        relay = Relay(own, members, process.path, wiring.socket, identity, has_wan=has_wan, admits=admits, has_services=has_services)
         handlers.add(add_ProcessServiceServicer_to_server, relay)
         parts.append(relay)
         node, first_tags = Node(own, relay.processes, wiring.channel("gossip")), relay.first_tags
@@ -65,6 +66,12 @@ class NodeLink(Component, frozen=True, kw_only=True):
     """The gossip tags that announce the node's other processes, by pool."""
     renewal: Service[Renewal] | None
     """Renews the certificate. It must start after gossip."""
+
+
+async def _has_services(process: ProcessContext) -> bool:
+    from rostra.agent.layout.node_record import has_services  # most nodes never need it
+
+    return await has_services(process)
 
 
 def _build_telemetry(process: ProcessContext) -> list[Role]:

@@ -79,7 +79,9 @@ def split_variables(environ: Mapping[str, str], diagnostics: Diagnostics) -> tup
         key = VARIABLES.get(name)
         if key is None:
             if not _OF_KUBERNETES.search(f"{name}={text}"):
-                diagnostics.warn(name, f"this variable is not known{did_you_mean(name, VARIABLES)}")
+                flag = FLAGS.get(name.removeprefix(VARIABLE_PREFIX).lower().replace("_", "-"))
+                hint = f"; that of -{flag.flags[0]} is {flag.variable}" if flag and flag.variable else did_you_mean(name, VARIABLES)
+                diagnostics.warn(name, f"this variable is not known{hint}")
         elif key.path:
             settings.append(Flag(key, name, text))
         else:

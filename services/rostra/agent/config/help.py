@@ -40,28 +40,21 @@ _OF_ROLE: Final = {
     "gateway": "servers datacenter gossip catalog local client http* grpc-port *domain recursor *-query-time allow-write-http-from ui*",
 }
 """Patterns for the flags that each role uses."""
+_SHARED: Final = "dev bootstrap-expect full-gateway data-dir bind grpc-addr client gossip consensus catalog"
 _CONNECTING: Final = {
-    "gossip": "dev server bootstrap bind retry-join advertise grpc-addr data-dir init-from node-key-file node invite-file",
-    "consensus": "dev bootstrap bind gossip catalog advertise grpc-addr data-dir init-from node-key-file node",
-    "catalog": "dev gossip consensus advertise grpc-addr data-dir init-from node-key-file node",
+    "gossip": f"{_SHARED} server retry-join advertise init-from node-key-file node invite-file",
+    "consensus": f"{_SHARED} advertise init-from node-key-file node",
+    "catalog": f"{_SHARED} advertise init-from node-key-file node",
     "local": "gossip consensus catalog grpc-addr data-dir init-from node-key-file node",
-    "dns": "dev servers invite-file client catalog gossip data-dir",
-    "gateway": "dev servers invite-file client catalog gossip local data-dir",
+    "dns": f"{_SHARED} init-from node-key-file node servers invite-file",
+    "gateway": f"{_SHARED} init-from node-key-file node local servers invite-file",
 }
 """The flags that connect each role to the others, in the order of its help."""
-_ON_ONE_HOST: Final = {
-    "gossip": "-server -bootstrap -bind 127.0.0.1 -data-dir data",
-    "consensus": "-bootstrap -bind 127.0.0.1 -data-dir data",
-}
-_ON_OWN_HOST: Final = {
-    "gossip": "-server -bootstrap -advertise GOSSIP -grpc-addr GOSSIP:8503 -data-dir data",
-    "consensus": "-bootstrap -advertise CONSENSUS -grpc-addr CONSENSUS:8503 -data-dir data \\\n"
-    "    -gossip GOSSIP:8503 -catalog CATALOG:8503",
-    "catalog": "-advertise CATALOG -grpc-addr CATALOG:8503 -data-dir data \\\n    -gossip GOSSIP:8503 -consensus CONSENSUS:8503",
-    "local": "-grpc-addr LOCAL:8503 -data-dir data \\\n    -gossip GOSSIP:8503 -consensus CONSENSUS:8503 -catalog CATALOG:8503",
-    "dns": "-servers CONSENSUS -client 0.0.0.0",
-    "gateway": "-servers CONSENSUS -client 0.0.0.0",
-}
+_ON_ONE_HOST: Final = "-bootstrap-expect 1 -full-gateway -data-dir data -bind 127.0.0.1"
+_ON_OWN_HOST: Final = (
+    "-bootstrap-expect 1 -full-gateway -data-dir data \\\n"
+    "    -grpc-addr 0.0.0.0 -client 0.0.0.0 -gossip GOSSIP -consensus CONSENSUS -catalog CATALOG"
+)
 
 
 def help_text(role: str | None = None) -> str:
@@ -101,21 +94,26 @@ def _introduction(role: str | None) -> str:
                 "shows the resulting settings."
             ),
         ]
+    elif role == "local":
+        paragraphs = [
+            filled(
+                "Runs only the optional local service, which registers the node's services and runs their health checks. Use it instead of "
+                "-full-gateway, with the data directory of the other services:"
+            ),
+            f"  {command} -data-dir data",
+        ]
     else:
         paragraphs = [
             filled(
-                f"Runs only the {role} service. A server consists of gossip, consensus, catalog, dns and gateway, which start in any "
-                "order. The optional local service runs the node's health checks."
+                f"Runs only the {role} service. A server consists of gossip, consensus, catalog, dns and gateway. Start them in any order, "
+                "all with the same configuration: each ignores what it does not use. For development:"
             ),
-            *(() if role == "local" else (filled("For development, start each of the five with -dev:"), f"  {command} -dev")),
-            filled("For a durable server on one host, give all of them the same data directory:"),
-            f"  {command} {_ON_ONE_HOST.get(role, '-data-dir data')}",
-            filled(
-                "With a host for each service, replace the names in capitals with the hosts' IP addresses. This example needs a trusted "
-                "network; docs/guides/operate/hosts.md sets up a secure cluster."
-            ),
-            f"  {command} {_ON_OWN_HOST[role]}",
-            filled("The service uses the flags below. It can share its configuration files with the other services."),
+            f"  {command} -dev",
+            filled("For a durable server on one host:"),
+            f"  {command} {_ON_ONE_HOST}",
+            filled("With a container or host for each service, on a trusted network (replace the capitals with their names or addresses):"),
+            f"  {command} {_ON_OWN_HOST}",
+            filled("docs/guides/operate/processes.md continues with three servers and security."),
         ]
     return "\n\n".join([f"Usage: {command} [flags]", *paragraphs])
 

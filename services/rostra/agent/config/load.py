@@ -20,6 +20,7 @@ from rostra.agent.config.key import Value
 from rostra.agent.config.keys import FLAGS, SETTINGS
 from rostra.agent.config.layouts.dev_node import settle_dev_node
 from rostra.agent.config.layouts.node_key import settle_node_key
+from rostra.agent.config.layouts.shared import imply_server, settle_shared
 from rostra.agent.config.merged import Merged, merge
 from rostra.agent.config.network import settle_addresses
 from rostra.agent.config.public_grpc import settle_public_grpc
@@ -140,10 +141,12 @@ def read_sources(argv: Sequence[str], environ: Mapping[str, str], diagnostics: D
 def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> dict[str, Value]:
     """Applies the rules between settings. Returns the derived values by their path in ``Settings``."""
     settle_replica(merged, role, machine, diagnostics, is_dev=is_dev)
+    imply_server(merged, role)
     admitted = settle_admission(merged, diagnostics, is_dev=is_dev)
     settle_roles(merged, role, diagnostics)
     dev_dir, dev_addr = settle_dev_node(merged, role, diagnostics, is_dev=is_dev)
-    admitted = settle_node_key(merged, admitted, diagnostics)
+    spans_hosts = settle_shared(merged, role, diagnostics)
+    admitted = settle_node_key(merged, admitted, diagnostics, spans_hosts=spans_hosts)
     settle_etcd(merged, diagnostics, is_admitted=admitted.founds is not None)
     settle_kubernetes(merged, diagnostics)
     check_external_checks(merged, diagnostics)
@@ -160,7 +163,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     check_telemetry(merged, diagnostics)
     settle_http_timeouts(merged)
     settle_console(merged, diagnostics)
-    tagged = settle_addresses(merged, machine, diagnostics)
+    tagged = settle_addresses(merged, machine, diagnostics, spans_hosts=spans_hosts)
     settle_replica_address(merged, machine)
     renews_itself = RENEWS_ITSELF in admitted.extra
     settle_tls(merged, diagnostics, renews_itself=renews_itself)
@@ -172,15 +175,15 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     _check_ids(merged, diagnostics)
     multiplier = merged.values["performance.raft_multiplier"]
     heartbeat, election = (DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S) if is_dev else (HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S)
-    optional_ports = ("grpc",) if merged.values["servers"] else ("dns", "http", "grpc")  # a replica has no other work
     return {
         "dev": is_dev,
-        "ports.unasked": tuple(name for name in optional_ports if f"ports.{name}" not in merged.given),
+        "ports.unasked": _optional_ports(merged, role),
         "server.voters_expected": voters_expected,
         "server.heartbeat_timeout_s": heartbeat * multiplier,
         "server.election_timeout_s": election * multiplier,
         "roles.catalog_by_gossip": by_gossip,
         "roles.may_lack_local": "local" not in merged.values["roles"] and "upstreams.local" not in merged.given,
+        "roles.spans_hosts": spans_hosts,
         "roles.dev_dir": dev_dir,
         "roles.dev_addr": dev_addr,
         "addresses.tagged": tagged,
@@ -191,6 +194,14 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
         **settle_issuing(merged, admitted, diagnostics),
         **settle_audit(merged, diagnostics),
     }
+
+
+def _optional_ports(merged: Merged, role: str | None) -> tuple[str, ...]:
+    """Returns the default ports without which the process starts. A standalone service needs the port that is its purpose."""
+    names: tuple[str, ...] = ("dns", "http", "grpc")
+    if merged.values["servers"] or role == "dns" or (role == "gateway" and merged.values["ports.https"] <= 0):
+        names = ("grpc",)
+    return tuple(name for name in names if f"ports.{name}" not in merged.given)
 
 
 def _check_ids(merged: Merged, diagnostics: Diagnostics) -> None:

@@ -11,6 +11,7 @@ from rostra.agent.config.key import Key, Kind, Value
 from rostra.agent.config.keys import SETTINGS
 from rostra.agent.config.merged import Merged
 from rostra.agent.config.raw_values import Diagnostics
+from rostra.agent.config.roles import SERVER_ROLES
 from rostra.agent.config.settings import Settings
 from rostra.agent.config.values import from_text, is_template
 from rostra.common.listening import ALL_IPV4, ALL_IPV6, UNIX, Ownership, has_ipv6, implies_ipv6
@@ -36,7 +37,7 @@ _TAGGED = {
 }
 
 
-def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> dict[str, str]:
+def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:
     """Applies all rules for addresses, in the order in which they depend on each other. Returns ``Addresses.tagged``."""
     _fill_templates(merged, machine, diagnostics)
     values = merged.values
@@ -52,6 +53,8 @@ def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics)
     if "gossip" in values["roles"]:
         _settle_advertised(merged, machine, diagnostics)
         _warn_of_other_version(merged, machine, diagnostics)
+    elif spans_hosts and not SERVER_ROLES.isdisjoint(values["roles"]):
+        _settle_advertised(merged, machine, diagnostics)
     _settle_writers(merged)
     _check_ports(merged, diagnostics)
     _check_sockets(merged, diagnostics)
@@ -59,8 +62,8 @@ def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics)
 
 
 def announced_host(settings: Settings, identity: Identity) -> str:
-    """The address at which other nodes reach the ports of this process: its ``-advertise``, else the address of its node. Only gossip
-    detects an address, because a port of another process may be forwarded from there."""
+    """The address at which other nodes reach the ports of this process: its ``-advertise``, else the address of its node. Other
+    services detect an address only with ``Roles.spans_hosts``, because their ports may be forwarded from gossip's host."""
     own = reachable_ip(settings.addresses.advertise)
     return own if own and not same_host(own, identity.address) else identity.address
 

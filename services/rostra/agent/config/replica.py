@@ -1,4 +1,4 @@
-"""Rules for a replica: a process with only dns or the gateway that ``-servers`` connects to a cluster (docs/design/replicas.md)."""
+"""Rules for a replica: a process with only dns or the gateway that ``-servers`` connects to a cluster (docs/design/processes.md)."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ REFUSED_WITH_SERVERS: Final = {
     "start_join": _NO_GOSSIP,
     "retry_join": _NO_GOSSIP,
     "node_id": _NO_NODE,
+    "full_gateway": _NO_NODE,
     "upstreams.gossip": _NO_NODE,
     "upstreams.consensus": _NO_NODE,
     "upstreams.local": _NO_NODE,

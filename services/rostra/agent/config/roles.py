@@ -37,7 +37,8 @@ def settle_roles(merged: Merged, role: str | None, diagnostics: Diagnostics) -> 
     """Decides ``roles`` and, for a role that only servers have, ``server``. Must run first, because other rules depend on both."""
     if role is not None:
         if "roles" in merged.given:
-            diagnostics.problem(merged.origin("roles"), f"this process is the role {role}; -roles belongs to the agent")
+            hint = ". To run local in the gateway, use -full-gateway" if role == "gateway" else ""
+            diagnostics.problem(merged.origin("roles"), f"this process is the role {role}; -roles belongs to the agent{hint}")
         merged.derive("roles", (role,), f"rostra {role}")
         if role in SERVER_ROLES:
             merged.derive("server", True, f"rostra {role}")

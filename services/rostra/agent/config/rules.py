@@ -301,6 +301,6 @@ def settle_watches(merged: Merged, diagnostics: Diagnostics) -> tuple[Plan, ...]
             plans.append(read_plan(table))
         except ValueError as error:
             diagnostics.problem(origin, f"watch {number}: {error}")
-    if plans and "local" not in merged.values["roles"]:
+    if plans and "local" not in merged.values["roles"] and not merged.values["full_gateway"]:
         diagnostics.warn(merged.origin("watches"), "watches do not run in this process, but in the process that runs the node's local role")
     return tuple(plans)

@@ -487,6 +487,8 @@ class Roles(Group, frozen=True):
     """Where a replica looks for servers: addresses or names, each with or without the server port."""
     may_lack_local: bool
     """Whether the role local neither runs in this process nor has a configured address."""
+    spans_hosts: bool
+    """Whether the services share this configuration, and each has its own host and data directory."""
     dev_dir: str
     """With ``rostra ROLE -dev``, the temporary directory that replaces the data directory. Otherwise empty."""
     dev_addr: str

@@ -205,7 +205,7 @@ def _check(key: Key, value: Any) -> Value:
             parts = (value,) if is_template(value) else tuple(value.split())
             return tuple(dict.fromkeys(_address(part, takes_sockets=key.takes_sockets) for part in parts))
         case Kind.LISTEN:
-            return _listen(value) if value else ""
+            return _listen(value, needs_port=key.path != "grpc_addr") if value else ""
         case Kind.HOSTS:
             return tuple(_host(key, item) for item in value if item.strip())  # "" comes from a template that was not filled in
         case Kind.NETWORKS:
@@ -274,6 +274,11 @@ def _address(text: str, *, takes_sockets: bool = False) -> str:
     return text
 
 
+def lacks_port(address: str) -> bool:
+    """Whether a valid address is a host without a port."""
+    return bool(address) and not address.startswith("unix:") and not _split_port(address, needed=False)[1]
+
+
 def _split_port(text: str, *, needed: bool) -> tuple[str, str]:
     """Splits ``host``, ``host:port``, ``::1`` or ``[::1]:port``. The port may be empty unless it is ``needed``."""
     if text.startswith("["):
@@ -292,8 +297,8 @@ def _split_port(text: str, *, needed: bool) -> tuple[str, str]:
     return host, port
 
 
-def _listen(text: str) -> str:
-    host, _ = _split_port(text, needed=True)
+def _listen(text: str, *, needs_port: bool) -> str:
+    host, _ = _split_port(text, needed=needs_port or text.isdecimal())
     if address_family(host) is None:
         raise ValueError(f"{shown(text)}: {shown(host)} is not an IP address")
     return text
@@ -323,7 +328,7 @@ def _target(text: str) -> str:
         if not text.removeprefix("unix:"):
             raise ValueError(f"{shown(text)} has no path")
         return text
-    _split_port(text, needed=True)
+    _split_port(text, needed=text.isdecimal())  # a port alone is no host name
     return text
 
 

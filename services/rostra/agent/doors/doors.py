@@ -28,6 +28,7 @@ from rostra.common.rpc.health import Readiness
 from rostra.common.rpc.hold_time import call_limit_s
 from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.who_may_call import SERVICES_OF, Listener, Peer
+from rostra.common.telemetry.troubles import report_taken_port
 
 if TYPE_CHECKING:
     from rostra.agent.doors.rights import DoorRights
@@ -115,7 +116,8 @@ def _tcp_doors(
             guard(_for_agents(process, handlers)) if guard else _for_agents(process, handlers),
             readiness,
             door_credentials(own),
-            is_optional=has_dev_port,
+            if_taken=report_taken_port if has_dev_port else None,
+            ports=process.ports("dns"),  # a second DNS process shares this port too
             keepalive_s=ROLE_KEEPALIVE_S if consensus else KEEPALIVE_S,
             recipient=Recipient(identity, roles.run, roles.observer),
             marked=_for_marks(process, link_methods, partial(_may_mark, process, names), guard) if guard else None,

@@ -1,4 +1,4 @@
-"""What a process needs if the other roles of its node may be on other hosts (docs/design/split-servers.md).
+"""What a process needs if the other roles of its node may be on other hosts (docs/design/processes.md).
 
 ``identity``       how a process without gossip learns its node, also while gossip is down
 ``missing_flags``  names the flag that a process lacks to reach another one

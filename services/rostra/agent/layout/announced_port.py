@@ -1,4 +1,4 @@
-"""A server reads through its announced port, as another node would (docs/design/split-servers.md#a-read-through-the-announced-port)."""
+"""A server reads through its announced port, as another node would (docs/design/processes.md#a-read-through-the-announced-port)."""
 
 from __future__ import annotations
 

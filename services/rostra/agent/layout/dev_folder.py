@@ -13,7 +13,6 @@ import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Final
 
 from rostra.agent.config import Settings
 from rostra.agent.config.layouts.dev_node import ACL_MARKER
@@ -22,9 +21,6 @@ from rostra.common.locks import Taken, lock_file
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
-
-IN_USE: Final = "node.lock"
-"""Each process holds a shared lock on this file."""
 
 
 def open_dev_folder(settings: Settings, cleanup: ExitStack) -> DataFolder | None:
@@ -36,7 +32,8 @@ def open_dev_folder(settings: Settings, cleanup: ExitStack) -> DataFolder | None
             attempt.enter_context(_shared(path))
             folder = DataFolder(path, settings.roles.run)
             if settings.acl.enabled and not settings.acl.report_only:
-                (path / ACL_MARKER).touch()
+                with suppress(FileExistsError):
+                    os.mkfifo(path / ACL_MARKER, 0o600)  # cleaners that ignore the lock delete only regular files
             cleanup.enter_context(attempt.pop_all())
     except (OSError, RostraError) as error:
         if settings.roles.run != ("gossip",):
@@ -48,46 +45,56 @@ def open_dev_folder(settings: Settings, cleanup: ExitStack) -> DataFolder | None
 
 @contextmanager
 def _shared(path: Path) -> Iterator[None]:
-    with _exclusive(path):
-        _empty_if_unused(path)  # the last processes may have been killed
-        in_use = lock_file(path / IN_USE, is_shared=True)
-    try:
-        yield
-    finally:
-        os.close(in_use)
-        with suppress(OSError, RostraError), _exclusive(path):
-            _empty_if_unused(path)
-            path.rmdir()
-
-
-def _empty_if_unused(path: Path) -> None:
-    with suppress(Taken):
-        os.close(lock_file(path / IN_USE))
-        for entry in path.iterdir():
-            if entry.is_dir() and not entry.is_symlink():
-                shutil.rmtree(entry)
-            else:
-                entry.unlink()
+    """Holds a shared lock on the directory itself, which also keeps systemd-tmpfiles from cleaning it."""
+    with _joined(path) as descriptor:
+        try:
+            yield
+        finally:
+            fcntl.flock(descriptor, fcntl.LOCK_UN)
+            with suppress(OSError):
+                if _empty_if_unused(path, descriptor):
+                    path.rmdir()
 
 
 @contextmanager
-def _exclusive(path: Path) -> Iterator[None]:
-    """Creates the directory if necessary, and keeps other processes from joining or leaving it."""
+def _joined(path: Path) -> Iterator[int]:
+    """Creates the directory if necessary, and yields the descriptor that holds the lock."""
     while True:
         with suppress(FileExistsError):
             path.mkdir(mode=0o700)
         with ExitStack() as opened:
             try:
-                found = path.lstat()
-                if found.st_uid != os.geteuid() or found.st_mode & 0o077:
-                    raise RostraError(f"{path} is not a private directory of this user: remove it, or set TMPDIR to another directory")
+                _require_private(path, path.lstat())
                 descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
                 opened.callback(os.close, descriptor)
-                fcntl.flock(descriptor, fcntl.LOCK_EX)
-                locked = os.fstat(descriptor)
-                is_current = locked.st_uid == found.st_uid and os.path.samestat(locked, path.lstat())
+                _require_private(path, os.fstat(descriptor))
+                _empty_if_unused(path, descriptor)  # the last processes may have been killed
+                fcntl.flock(descriptor, fcntl.LOCK_SH)
+                is_current = os.path.samestat(os.fstat(descriptor), path.lstat())
             except FileNotFoundError:  # the last process has just removed it
                 continue
             if is_current:
-                yield
+                yield descriptor
                 return
+
+
+def _require_private(path: Path, found: os.stat_result) -> None:
+    if found.st_uid != os.geteuid() or found.st_mode & 0o077:
+        raise RostraError(f"{path} is not a private directory of this user: remove it, or set TMPDIR to another directory")
+
+
+def _empty_if_unused(path: Path, descriptor: int) -> bool:
+    """Returns whether it has emptied the directory. The descriptor then holds an exclusive lock."""
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if not os.path.samestat(os.fstat(descriptor), path.lstat()):
+            return False
+        os.close(lock_file(path / "node.lock"))  # processes of version 0.8 lock this file instead
+    except (BlockingIOError, Taken):
+        return False
+    for entry in path.iterdir():
+        if entry.is_dir() and not entry.is_symlink():
+            shutil.rmtree(entry)
+        else:
+            entry.unlink()
+    return True

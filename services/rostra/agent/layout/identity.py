@@ -1,4 +1,4 @@
-"""How a process without gossip learns which node it belongs to (docs/design/split-servers.md#a-start-without-gossip).
+"""How a process without gossip learns which node it belongs to (docs/design/processes.md#a-start-without-gossip).
 
 It asks gossip, and stores the answer. While gossip is down, it starts from what it has stored, and compares that when gossip is back.
 """
@@ -9,7 +9,8 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -117,7 +118,8 @@ class NodeIdentity(Part):
             if clock() - warned_at >= WARN_S:
                 warned_at = clock()
                 level = logging.INFO if warned_at - began < WARN_S else logging.WARNING  # gossip may only be slow to start
-                fields = {"advice": "run rostra gossip -dev"} if self._settings.roles.dev_dir else {**about, "advice": START_GOSSIP}
+                advice = advice_to_reach("gossip", self._settings, self._loaded.given) or START_GOSSIP
+                fields = {"advice": advice} if self._settings.roles.dev_dir else {**about, "advice": advice}
                 log.log(level, "waiting for gossip", extra=fields)
             await asyncio.sleep(AGAIN_S)
         if contradiction := self._contradiction(self._facts.identity):
@@ -220,6 +222,17 @@ class NodeIdentity(Part):
             with contextlib.suppress(OSError):  # a full disk must not end the process
                 await on_disk(replace_file, self._file, msgspec.json.encode(facts))
                 self._stored = facts
+
+
+def advice_to_reach(role: str, settings: Settings, given: Collection[str]) -> str:
+    """Returns what to check if a service does not respond. It is empty if the user has not said where the service is."""
+    if directory := settings.roles.dev_dir:
+        return f"run rostra {role} -dev as the same user ({os.geteuid()}) and with the same TMPDIR, so that it uses {directory}"
+    if f"upstreams.{role}" not in given:
+        return ""
+    address = ",".join(getattr(settings.roles, role))
+    listens = "uses that socket's directory" if address.startswith("unix:") else "has a -grpc-addr that this host can reach"
+    return f"nothing responds at {address}: check the address, and that {role} is running and {listens}"
 
 
 def _stored_id(file: Path) -> str:

@@ -1,4 +1,4 @@
-"""Names the flag that a process lacks to reach the others of its node (docs/design/split-servers.md#a-missing-flag)."""
+"""Names the flag that a process lacks to reach the others of its node (docs/design/processes.md#a-missing-flag)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from rostra.agent.config.roles import NEEDS, WANTS
 from rostra.agent.context import ProcessContext
 from rostra.agent.housekeeping import next_round
-from rostra.agent.layout.identity import ANSWER_S, WARN_S
+from rostra.agent.layout.identity import ANSWER_S, WARN_S, advice_to_reach
 from rostra.agent.node.node import Node
 from rostra.agent.node.roster import tcp_address
 from rostra.agent.vitals import PATIENCE_S
@@ -59,7 +59,7 @@ class MissingFlags(Part):
                 await self._seek(role)
                 if role in self._sought and role not in announced:
                     announced.add(role)
-                    log.info("waiting for %s", role, extra={"advice": self._how_to_reach(role)})
+                    log.info("waiting for %s", role, extra={"advice": self._how_to_reach(role), "reason": self._sought[role]})
             if clock() >= warn_at:
                 warn_at = clock() + WARN_S
                 self._warn()
@@ -72,10 +72,11 @@ class MissingFlags(Part):
         return [role for role in self._sought if role != "local" or has_local]
 
     def _how_to_reach(self, role: str) -> str:
-        if self._process.settings.roles.dev_dir:
-            return f"run rostra {role} -dev"
         other = _running(self._node.listed()).get(role)
-        return _advice(role, other if other is not None and other.has_started else None)
+        other = other if other is not None and other.has_started else None
+        if not (advice := advice_to_reach(role, self._process.settings, self._process.reloader.loaded.given)):
+            return _advice(role, other)
+        return f"{advice}. It reports the address {other.address}" if other is not None else advice
 
     async def _seek(self, role: str) -> None:
         process = self._process
@@ -115,6 +116,8 @@ class MissingFlags(Part):
             advice = (
                 "Check -retry-join on the gossip process. For a new cluster, gossip and consensus both need -bootstrap-expect or -bootstrap"
             )
+            if self._process.settings.server.voters_expected:
+                advice = "Check that gossip is running, and see the last line that begins with 'bootstrap is waiting'"
             log.warning("waiting for a cluster", extra={"advice": advice})
 
 

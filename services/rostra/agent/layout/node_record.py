@@ -16,13 +16,14 @@ from rostra.agent.context import ProcessContext
 from rostra.agent.control import Control
 from rostra.agent.doors.rights import ask_catalog
 from rostra.agent.housekeeping import ROUND_S
+from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH
 from rostra.common.model.lag import Lag
 from rostra.common.model.proto import node_to_proto
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.errors import RostraError
+from rostra.errors import PermissionDenied, RostraError
 from rostra.v1.catalog_pb2 import ListNodeServicesRequest, RegisterRequest, Registration
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
@@ -75,3 +76,15 @@ class NodeRecord(Part):
         if differs and self._is_responsible():
             await answer_of(catalog.Register(RegisterRequest(registration=Registration(node=node_to_proto(own))), timeout=HOLD_S))
             self._registered = own
+
+
+async def has_services(process: ProcessContext) -> bool:
+    """Whether the catalog has services or checks of this node besides the built-in ones. It is true if the agent token cannot tell."""
+    request = ListNodeServicesRequest(node=process.identity.name, paged=True)
+    try:
+        with acting_for(process.tokens.for_agent if process.tokens is not None else ""):
+            found = await ask_catalog(process, lambda to: answer_of(CatalogServiceStub(to).ListNodeServices(request, timeout=HOLD_S)))
+    except PermissionDenied:
+        return True
+    has_checks = any(check.check_id != SERF_HEALTH for check in found.checks)
+    return found.meta.may_hide or has_checks or any(service.id != CONSUL_SERVICE for service in found.services)

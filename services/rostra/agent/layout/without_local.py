@@ -25,6 +25,7 @@ def build_stand_in(process: ProcessContext, control: Control, callers: Callers) 
     else:
         command = "rostra local and -grpc-addr, and pass that address to the gateway as -local"
     advice = f"this node has no local role, which handles its services, health checks and events: start it with {command}"
+    advice += ". Or restart the gateway with -full-gateway"
     servicer = ControlServicer(control, process.identity.name, process.tokens, callers)
     handlers = Handlers()
     handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, refusing_the_rest(agent_pb2, advice, servicer))

@@ -1,4 +1,4 @@
-"""Stops a process whose flag leads to another node or role (docs/design/split-servers.md#identity-checks)."""
+"""Stops a process whose flag leads to another node or role (docs/design/processes.md#identity-checks)."""
 
 from __future__ import annotations
 

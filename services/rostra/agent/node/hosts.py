@@ -1,4 +1,4 @@
-"""The hosts at which a server announces the ports of its other processes (docs/design/split-servers.md). Pure."""
+"""The hosts at which a server announces the ports of its other processes (docs/design/processes.md). Pure."""
 
 from __future__ import annotations
 

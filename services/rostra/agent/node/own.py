@@ -11,6 +11,7 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Final
 
 from rostra.agent.config import Settings
+from rostra.agent.config.addresses.machine import is_unspecified, this_machine
 from rostra.agent.node.metrics import own_metrics
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, OBSERVER, ROLES
 from rostra.agent.process import Role
@@ -55,7 +56,7 @@ class OwnProcess:
         self.disk: ProcessDisk | None = None
         self.parts: Sequence[Role] = ()
         self._services: Sequence[Role] = ()
-        self._address = settings.roles.grpc_addr or door or _address_for_clients(settings)
+        self._address = _own_address(settings, door)
         self._addresses = settings.addresses
         self._host = socket.gethostname()
         self._reload = reload
@@ -169,6 +170,20 @@ async def _logs(request: StreamLogsRequest) -> AsyncGenerator[OrderOutcome, None
             ]
             for first in range(0, len(messages), LINES_AT_ONCE):
                 yield OrderOutcome(lines=messages[first : first + LINES_AT_ONCE])
+
+
+def _own_address(settings: Settings, door: str) -> str:
+    """Returns where the process listens. A wildcard is replaced with the host's address, unless the host has several."""
+    for_clients = _address_for_clients(settings)
+    is_remote = any(not each.startswith("unix:") for each in settings.roles.gossip)
+    address = settings.roles.grpc_addr or (for_clients if is_remote else door) or door or for_clients
+    host, _, port = address.rpartition(":")
+    if not address or address.startswith("unix:") or not is_unspecified(host.strip("[]")):
+        return address
+    found = [each.address for each in this_machine().private()]
+    if settings.addresses.advertise in found:
+        found = [settings.addresses.advertise]
+    return host_port(found[0], int(port)) if len(found) == 1 else address
 
 
 def _address_for_clients(settings: Settings) -> str:

@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import itertools
 import logging
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -29,7 +29,7 @@ from rostra.common.beats import next_beat
 from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.identity import Identity
-from rostra.common.model.processes import DOWN_TAG, ROLES_TAG, ProcessState, RoleProcess, roles_tag
+from rostra.common.model.processes import DOWN_TAG, LOST_LOCAL, ROLES_TAG, ProcessState, RoleProcess, roles_tag
 from rostra.common.model.troubles import NO_SERVER, TROUBLE_TAG, Trouble, trouble_tag
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
@@ -115,7 +115,10 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         *,
         has_wan: bool = False,
         admits: bool = False,
+        has_services: Callable[[], Awaitable[bool]] | None = None,
     ) -> None:
+        """``has_services`` returns whether the catalog has services or checks of this node. It may raise ``RostraError``."""
+        self._has_services = has_services
         self._own = own
         self._gossip = gossip
         self._isolation = Isolation(gossip, identity.name, identity.datacenter)
@@ -326,7 +329,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 value = trouble_tag(troubles, len(value) - 1)
         announced, self._announced[pool] = self._announced[pool], tags
         if DOWN_TAG in tags and tags[DOWN_TAG] != announced.get(DOWN_TAG):
-            log.warning("a role of this node is down", extra={"roles": tags[DOWN_TAG]})
+            advice = {"advice": LOST_LOCAL} if "local" in tags[DOWN_TAG] else {}
+            log.warning("a role of this node is down", extra={"roles": tags[DOWN_TAG], **advice})
 
     def _role_states(self) -> dict[str, str]:
         if not any(role in self._elsewhere and self._roster.has_lost(role) for role in ("consensus", "catalog")):
@@ -352,6 +356,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             if self._folder is not None:
                 sockets = {role: self._folder / f"{role}.sock" for role in self._elsewhere if not self._roster.is_reported(role)}
                 await asyncio.gather(*(self._probe(role, path) for role, path in sockets.items()))
+                await self._check_former_local(self._folder)
+
+    async def _check_former_local(self, folder: Path) -> None:
+        """Expects local if an agent has left services behind. Otherwise they would keep their last health status."""
+        if self._has_services is None or "local" not in self._elsewhere or "local" in self._roster.to_expect:
+            return
+        with contextlib.suppress(RostraError):  # the next probe tries again
+            if await on_disk((folder / "local").is_dir) and await self._has_services():
+                self._roster.expect("local")
+            self._has_services = None
 
     async def _probe(self, role: str, path: Path) -> None:
         if not await on_disk(path.is_socket):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from rostra.common.model.addresses import reachable_ip
 from rostra.common.model.identity import Identity
 from rostra.common.model.processes import ProcessState, RoleProcess
 from rostra.common.role_clients.calls import answer_of
@@ -34,12 +35,16 @@ class ServerRoles(processes_pb2_grpc.RoleServiceServicer):
             raise Unavailable(f"{address} belongs to {response.node}, not to {node}")
         states = {state.value: state for state in ProcessState}
         return [
-            RoleProcess(each.role, states.get(each.state, ProcessState.UNKNOWN), each.hostname, each.address) for each in response.roles
+            RoleProcess(each.role, states.get(each.state, ProcessState.UNKNOWN), each.hostname, each.address, each.version, each.process)
+            for each in response.roles
         ]
 
     def _response(self) -> processes_pb2.ListRolesResponse:
         response = processes_pb2.ListRolesResponse(node=self._identity.name)
         for process in self._listed():
+            address = process.advertise_address or reachable_ip(process.address.rpartition(":")[0].strip("[]"))
             for role in process.roles:
-                response.roles.add(role=role, state=process.state, hostname=process.host, address=process.advertise_address)
+                response.roles.add(
+                    role=role, state=process.state, hostname=process.host, address=address, version=process.version, process=process.name
+                )
         return response

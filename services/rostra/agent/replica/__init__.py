@@ -1,4 +1,4 @@
-"""What DNS and the gateway need in a process that belongs to no node (docs/design/replicas.md).
+"""What DNS and the gateway need in a process that belongs to no node (docs/design/processes.md).
 
 ``folder``           the temporary folder for its certificate and token
 ``servers``          finds the servers by ``-servers``, then by their member list

@@ -77,6 +77,8 @@ class Readiness(Part):
                 log.warning("this replica is not ready", extra={"reason": reason})
                 logged, logged_at = reason, clock()
             await asyncio.sleep(FIRST_WORD_S)
+        if logged and not self._is_draining:
+            log.info("this replica is ready")
 
     def _hindrance(self) -> str:
         waiting = self._unready()
@@ -86,4 +88,5 @@ class Readiness(Part):
             return AWAITS_RESTORE
         if self._hub.connection is None or not self._hub.contact.caught_up:
             return str(self._hub.no_leader_error())
-        return self._servers.hindrance or f"it waits for {', '.join(waiting)}; dns needs a token that the servers know"
+        token = "; dns needs a token that the servers know" if self._hub.callers.is_on and "dns" in waiting else ""
+        return self._servers.hindrance or f"it waits for {', '.join(waiting)}{token}"

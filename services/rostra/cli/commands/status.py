@@ -41,6 +41,7 @@ MOST_REPLICAS: Final = 20
 HEADINGS: Final = {"passing": "is well", "unknown": "could not be fully checked"}
 NO_SERVER: Final = "no server answers"
 """A part of the refusal of an agent before version 0.5 that cannot look the token up."""
+QUERY_FAILED: Final = "The query failed"
 UNKNOWN_PATH: Final = (404, 501)
 
 Status = Mapping[str, Any]
@@ -125,14 +126,14 @@ def _only(subject: str, state: str, text: str, advice: str) -> Status:
 def _show(status: Status) -> None:
     node = f"{status['node']} in {status['datacenter']}" if status["node"] else "The node"
     print_text(f"{node} {HEADINGS.get(status['state'], 'is not well')}.\n\n")
-    verdicts = status["verdicts"]
+    verdicts = _without_repeats(status["verdicts"], keeps_rows=not sys.stdout.isatty())
     left = max(len("Subject"), *(len(each["subject"]) for each in verdicts)) + len("critical") + 2 * len(GAP)
     room = max(TEXT_WIDTH_LEAST, width(WIDTH) - left)
     rows = [["Subject", "State", "Details"]]
     renamed: list[tuple[str, int, Rows]] = []
     for verdict in verdicts:
         first, *rest = _lines(verdict["text"], room) + (_lines(f"To do: {verdict['advice']}", room) if verdict["advice"] else [])
-        label = LABELS.get(verdict["subject"], verdict["subject"])
+        label: str = LABELS.get(verdict["subject"]) or verdict["subject"]
         details = [[label, verdict["state"], first], *(["", "", line] for line in rest)]
         if label != verdict["subject"]:
             names_process = status["node"] and verdict["state"] == "critical"
@@ -147,8 +148,25 @@ def _show(status: Status) -> None:
     if status["services"]:
         print_text("\n")
         print_table(_services(status["services"]), COLOURS)
+    if status.get("server_services"):
+        print_text("\n")
+        print_table([("Server", "Service", "State", "Version", "Address"), *map(_server_service, status["server_services"])], COLOURS)
     if status.get("replicas"):
         _show_replicas(status["replicas"], status["now_ms"])
+
+
+def _without_repeats(verdicts: Sequence[Status], *, keeps_rows: bool) -> list[Status]:
+    """Shows the cause of several unknown results once. Scripts need a row for each subject, so ``keeps_rows`` only shortens the others."""
+    shown: list[Status] = []
+    for verdict in verdicts:
+        first, *others = (each["subject"] for each in verdicts if each["text"] == verdict["text"])
+        if not (others and verdict["text"].startswith(QUERY_FAILED)):
+            shown.append(verdict)
+        elif verdict["subject"] == first:
+            shown.append({**verdict, "text": f"{verdict['text']} Also unknown: {', '.join(LABELS.get(each, each) for each in others)}."})
+        elif keeps_rows:
+            shown.append({**verdict, "text": f"See {LABELS.get(first, first)}.", "advice": ""})
+    return shown
 
 
 def _with_both_labels(rows: Rows, renamed: Sequence[tuple[str, int, Rows]]) -> str:
@@ -184,6 +202,11 @@ def _services(processes: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
 def _service(process: Mapping[str, Any]) -> list[str]:
     cells = (",".join(process["roles"]), process["state"], process["version"], process["pid"], process["address"])
     return [str(cell or "-") for cell in cells]
+
+
+def _server_service(process: Mapping[str, Any]) -> list[str]:
+    place = process["address"] or process["host"] or "-"
+    return [process["server"], ",".join(process["roles"]) or "-", process["state"], process["version"] or "unknown", place]
 
 
 def _lines(text: str, room: int) -> list[str]:

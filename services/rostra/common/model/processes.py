@@ -15,6 +15,10 @@ DOWN_TAG: Final = "down"
 ROLES_TAG: Final = "roles"
 """``roles=rdww-r``: the first letter of the state of each of ``NODE_ROLES``, or ``-`` for a role that the node does not run. A server sets
 it only while it has lost consensus or its catalog, because its server port may then be unable to report the roles."""
+LOST_LOCAL: Final = (
+    "Health checks need rostra local, or rostra gateway -full-gateway. To run without them, remove the node's services with rostra "
+    "services deregister -node, stop gossip, and delete roles.json and local* from its data directory."
+)
 NODE_ROLES: Final = ("gossip", "consensus", "catalog", "dns", "gateway", "local")
 
 
@@ -69,6 +73,8 @@ class RoleProcess(Struct, frozen=True):
     state: ProcessState
     hostname: str = ""
     address: str = ""
+    version: str = ""
+    process: str = ""
 
 
 def role_state(role: str, processes: Iterable[RoleProcess]) -> ProcessState | None:

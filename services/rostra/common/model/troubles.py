@@ -75,7 +75,7 @@ KINDS: Final[Mapping[str, Kind]] = {
     "port_closed": Kind(
         "network",
         True,
-        "A port that a process of the node has opened can no longer be reached.",
+        "A port of the node cannot be reached.",
         "Restart that process. If it shares another container's network, restart it after that container.",
     ),
     "unreachable": Kind(

@@ -1,5 +1,5 @@
 """A call between roles names the role and the node that it is meant for, and the door of any other process refuses it
-(docs/design/split-servers.md#identity-checks). Calls without this metadata are served, and versions before 0.7 ignore it."""
+(docs/design/processes.md#identity-checks). Calls without this metadata are served, and versions before 0.7 ignore it."""
 
 from __future__ import annotations
 

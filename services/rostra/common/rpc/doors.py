@@ -72,7 +72,7 @@ class Door:
         credentials: grpc.ServerCredentials | None = None,
         *,
         ownership: Ownership = OF_OWNER,
-        is_optional: bool = False,
+        if_taken: Callable[[AddressTaken], None] | None = None,
         is_public: bool = False,
         ports: Ports = OWN_PORTS,
         max_connections: int = 0,
@@ -82,7 +82,7 @@ class Door:
         marked: Callable[[], Handlers] | None = None,
     ) -> None:
         """With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``. With
-        ``is_optional``, a TCP address that another process uses only causes a warning. Connections beyond ``max_connections``, if that
+        ``if_taken``, a TCP address that another process uses is only reported to it. Connections beyond ``max_connections``, if that
         is not 0, are closed at once. ``is_public``: it is the gRPC port of the gateway. gRPC cannot take a socket of another process, so
         it shares ``ports`` by ``SO_REUSEPORT``. With ``recipient``, calls that are meant for another process are refused.
         ``explain_missing`` returns the error message for a path without a method.
@@ -90,7 +90,7 @@ class Door:
         self._marked = marked
         self.name = name
         self._ownership = ownership
-        self._is_optional = is_optional
+        self._if_taken = if_taken
         self._is_public = is_public
         self._ports = ports
         self._calls = 0
@@ -129,9 +129,9 @@ class Door:
                 with self._ports.beside_others(f"{self.name} {address}") as is_shared:
                     self._listen(self._server, address, is_shared=is_shared)
             except AddressTaken as error:
-                if not self._is_optional or address.startswith("unix:"):
+                if self._if_taken is None or address.startswith("unix:"):
                     raise
-                log.warning("%s; it stays closed, since no setting asks for it", error)
+                self._if_taken(error)
             else:
                 self._open.append(address)
         await self._server.start()

@@ -12,7 +12,7 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
-from rostra.common.rpc.caller import take_token
+from rostra.common.rpc.caller import CLIENT, client_addresses, take_token
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness, is_serving
 from rostra.common.rpc.hold_time import HOLD_S
@@ -110,6 +110,7 @@ def _forwarder(
 async def _unary(path: str, call: Any, request: bytes, context: Any, limit_s: float) -> bytes:
     remaining = context.time_remaining()
     take_token(context)
+    CLIENT.set(client_addresses()[0])  # otherwise this process would count as the caller
     try:
         answer: bytes = await call(request, timeout=limit_s + forwarded_wait_s(path, request) if remaining is None else remaining)
     except aio.AioRpcError as error:

@@ -47,7 +47,7 @@ log = logging.getLogger("rostra.consensus")
 RETRY_S: Final = 0.25
 CALL_TIMEOUT_S: Final = 2.0
 LOOK_S: Final = 2.0
-"""How long a server that may start a cluster alone looks for an existing one at its addresses to join."""
+"""How long a server that may start a cluster alone looks for an existing one among the members."""
 JUMP_LEVEL: Final = 7
 """From this command level on, a restore can raise the indexes of a running cluster."""
 ANY_EXPECT_LEVEL: Final = 7
@@ -192,6 +192,8 @@ class Bootstrapper:
                 await self._defer_to_lower_id([server for server, status in statuses.items() if not status.cluster_id])
             except RostraError as error:
                 self._waiting.report(f"bootstrap is waiting: {error}")
+                until = clock() + LOOK_S
+            if not self._servers.is_current:  # the search counts only while gossip responds
                 until = clock() + LOOK_S
             if clock() >= until and others == self._servers.others() and not self._consensus.core.cluster_id:
                 await self.begin_alone()

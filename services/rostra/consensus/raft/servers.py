@@ -50,6 +50,8 @@ class Servers:
         self._book = book
         self._rng = rng
         self._alive: dict[str, Member] = {}
+        self.is_current = False
+        """Whether gossip has sent its member list, and is still connected."""
 
     def alive(self) -> Sequence[Member]:
         """The alive servers, including this one."""
@@ -88,10 +90,12 @@ class Servers:
                     self._take(event)
             except RostraError:
                 pass  # gossip is not available: the last known servers stay
+            self.is_current = False
             await asyncio.sleep(self._rng.uniform(*RETRY_S))
 
     def _take(self, event: MemberEvent) -> None:
         if isinstance(event, Members):
+            self.is_current = True
             self._alive.clear()
             for member in event.members:
                 self._follow(member)

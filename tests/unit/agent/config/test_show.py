@@ -142,6 +142,5 @@ def test_the_description_has_addresses_and_ports_under_consuls_names(loaded: Cal
 @pytest.mark.parametrize("role", ["dns", "gateway"])
 def test_the_help_marks_each_flag_that_a_replica_refuses(role):
     entries = {each.split()[0][1:]: " ".join(each.split()) for each in help_text(role).split("\n\n") if each.startswith("  -")}
-    assert "grpc-addr" not in entries
-    for flag in ("dev", "catalog", "gossip", "init"):
+    for flag in ("dev", "catalog", "gossip", "init", "grpc-addr", "full-gateway"):
         assert "Not with -servers" in entries[flag]

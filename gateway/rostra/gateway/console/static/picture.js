@@ -97,12 +97,15 @@ function serverCard(server, own) {
   });
   const distinct = (/** @type {string} */ field) => [...new Set(processes.map((each) => each[field]).filter(Boolean))];
   const hostnames = distinct("hostname");
-  const roles = processes.map(({ name, state, hostname, address, host }) => ({
+  const versions = distinct("version");
+  const showsEach = versions.length > 1 || hostnames.length > 1;
+  const roles = processes.map(({ name, state, hostname, address, host, version }) => ({
     name,
     state,
-    place: [hostnames.length > 1 && hostname, (distinct("address").length > 1 && address) || host].filter(Boolean).join(" "),
+    place: [hostnames.length > 1 && hostname, (distinct("address").length > 1 && address) || host, showsEach && version].filter(Boolean)
+      .join(" "),
   }));
-  return card(server.name, server.leader ? `${state} leader` : state, [part, isHere && t("picture.here")], [
+  return card(server.name, server.leader ? `${state} leader` : state, [part, isHere && t("picture.here"), !showsEach && versions[0]], [
     h(
       "p",
       null,
@@ -128,17 +131,17 @@ function ownCard(own) {
 /** A role is listed once for each process that has it. @param {any[]} processes @returns {Role[]} */
 function ownRoles(processes) {
   const isSpread = new Set(processes.map(({ host }) => host).filter(Boolean)).size > 1;
-  const place = (/** @type {any} */ { host, pid }) =>
-    [isSpread && host, processes.length > 1 && pid && `PID ${pid}`].filter(Boolean).join(" ");
+  const place = (/** @type {any} */ { host, pid, version }) =>
+    [isSpread && host, processes.length > 1 && pid && `PID ${pid}`, processes.length > 1 && version].filter(Boolean).join(" ");
   return ROLES.flatMap((name) => {
     const found = processes.filter(({ roles }) => roles.includes(name));
     return found.length ? found.map((each) => ({ name, state: each.state, place: place(each) })) : [{ name, state: "absent", place: "" }];
   });
 }
 
-/** Only a secure cluster has records of its replicas. A silent one may have been scaled away. @param {any} own @returns {Child[]} */
+/** An open cluster lists only connected replicas. A silent one may have been scaled away. @param {any} own @returns {Child[]} */
 function replicaCards(own) {
-  if (!agent.secure_cluster || own === undefined) return [];
+  if (own === undefined || !(agent.secure_cluster || own?.replicas)) return [];
   if (!own?.replicas) return [h("div", { key: "replicas", class: "card unknown" }, badge("unknown", t("replicas.unknown")))];
   const found = /** @type {any[]} */ (own.replicas).filter(({ name }) => name !== agent.node);
   const cards = found.slice(0, MOST_REPLICAS).map(({ name, address, state, reported_ms, version }) => {

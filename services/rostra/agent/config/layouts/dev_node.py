@@ -26,7 +26,9 @@ def settle_dev_node(merged: Merged, role: str | None, diagnostics: Diagnostics, 
         diagnostics.problem(DEV, "rostra gateway -dev already runs the role local. To run it separately, replace -dev with -data-dir")
     if role == "gateway":
         merged.derive("roles", ("gateway", "local"), DEV)
-    if role != "gossip" and "log_level" not in merged.given:  # debug lines about retries would bury what the process waits for
+    if (
+        role in ("consensus", "catalog") and "log_level" not in merged.given
+    ):  # debug lines about retries would bury what the process waits for
         merged.derive("log_level", "info", DEV)
     bind = merged.values["bind_addr"]
     host = bind if re.fullmatch(r"127(\.[0-9]+){3}", bind) else "127.0.0.1"

@@ -25,7 +25,7 @@ def on_tcp(addresses: Sequence[str]) -> list[str]:
     return [each for each in addresses if not each.startswith(UNIX)]
 
 
-def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics) -> Admitted:
+def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics, *, spans_hosts: bool) -> Admitted:
     """Reads the key, and derives the node ID. Must run after ``settle_roles``. A data folder that has the key needs no file."""
     values, papers = merged.values, admitted.papers
     if not (values[PATH] or (papers is not None and papers.shares_key)):
@@ -41,7 +41,7 @@ def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics
         return admitted
     merged.derive("node_id", node_id_of(key, values["node_name"]), PATH)
     merged.given.add("node_id")
-    is_apart = bool(on_tcp(values["upstreams.gossip"])) and not WITHOUT_DOOR.issuperset(values["roles"])
+    is_apart = bool(on_tcp(values["upstreams.gossip"])) and (spans_hosts or not WITHOUT_DOOR.issuperset(values["roles"]))
     extra: dict[str, Value] = {
         "admission.node_key": key,
         "admission.is_apart": is_apart,
