@@ -50,6 +50,7 @@ from rostra.agent.signals import SignalHandlers, hold_signals, ignore_signals
 from rostra.agent.supervision import Manager, SupervisionPart
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.credentials import restrict_grpc
+from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.vitals import Vitals
 from rostra.agent.wiring import Wiring
@@ -244,8 +245,6 @@ class _Agent:
             parts.append(remote)
         certificates, etcd = self._certificates, consensus.etcd_files if consensus else None
         if certificates.all or (etcd and etcd.lifetimes):
-            from rostra.agent.tls.expiry_watch import ExpiryWatch
-
             gossip = context.gossip() if context.wiring.reaches("gossip") else None
             parts.append(ExpiryWatch(lambda: [*certificates.lifetimes, *(etcd.lifetimes if etcd else ())], gossip, settings.roles.run[0]))
         if settings.auto_reload:
