@@ -1,5 +1,6 @@
 """A service that cannot do its job says so, and operators see each service."""
 
+import asyncio
 import json
 import re
 import shutil
@@ -11,7 +12,11 @@ from dataclasses import replace
 import grpc
 import pytest
 
+from rostra.agent.config import load
+from rostra.agent.layout.node_record import has_services
+from rostra.common.model.identity import Identity
 from rostra.version import VERSION
+from tests.support.builders import context_for
 from tests.support.waiting import eventually
 
 from ..deploy.previous import commit_of, prepared_version
@@ -108,6 +113,8 @@ def test_services_that_have_lost_local_fail_their_node_until_either_advice_is_fo
 
     node.start()
     node.cli("services", "register", "-name=web")
+    node.only.send(signal.SIGTERM)  # after a kill, its remaining socket would reveal local
+    node.only.wait(SOON_S)
     restart()
     eventually(lambda: node.api.get("/v1/health/state/critical").json(), 20 + SOON_S)
     eventually(lambda: not node.dns.addresses("web.service.consul"), SOON_S)
@@ -124,6 +131,15 @@ def test_services_that_have_lost_local_fail_their_node_until_either_advice_is_fo
         (node.data / name).unlink()
     restart()
     eventually(lambda: status_of(node)[0] == 0, SOON_S)
+
+    async def would_fail_later():
+        process = context_for(load(flags, {}, role="dns"), Identity(node.node, "", "dc1"))
+        try:
+            return await has_services(process)
+        finally:
+            await process.wiring.close()
+
+    assert not asyncio.run(would_fail_later())
 
 
 @pytest.mark.parametrize("roles", [("agent",), FIVE])
