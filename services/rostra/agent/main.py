@@ -34,6 +34,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 import uvloop
 
+import rostra.views.metrics  # noqa: F401 - every process exports these metrics, even without views
 from rostra.agent.banner import banner, dev_role_banner
 from rostra.agent.compose.composition import Composition, compose
 from rostra.agent.compose.node import build_checks, external_log

@@ -197,11 +197,18 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
 
 
 def _optional_ports(merged: Merged, role: str | None) -> tuple[str, ...]:
-    """Returns the default ports without which the process starts. A standalone service needs the port that is its purpose."""
+    """Returns the default ports without which the process starts. A standalone service needs its port, unless it was given another."""
     names: tuple[str, ...] = ("dns", "http", "grpc")
-    if merged.values["servers"] or role == "dns" or (role == "gateway" and merged.values["ports.https"] <= 0):
+    if merged.values["servers"] or (role in ("dns", "gateway") and not _has_other_listener(merged, role)):
         names = ("grpc",)
     return tuple(name for name in names if f"ports.{name}" not in merged.given)
+
+
+def _has_other_listener(merged: Merged, role: str) -> bool:
+    """Whether the configuration requests a listener for clients besides the default DNS or HTTP port."""
+    names = ("dns", "dns_tls") if role == "dns" else ("http", "https", "grpc", "grpc_tls")
+    has_port = any(f"ports.{name}" in merged.given and merged.values[f"ports.{name}"] > 0 for name in names)
+    return has_port or any(each.startswith("unix:") for name in names for each in merged.values.get(f"addresses.{name}", ()))
 
 
 def _check_ids(merged: Merged, diagnostics: Diagnostics) -> None:

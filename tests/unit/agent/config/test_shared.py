@@ -65,3 +65,18 @@ def test_a_full_gateway_runs_local_and_by_default_the_console(flags, has_console
 def test_what_cannot_be_inferred_is_refused(role, flags, problem):
     with pytest.raises(ConfigError, match=problem):
         settings_of(role, flags)
+
+
+@pytest.mark.parametrize(
+    ("role", "flags", "may_start"),
+    [
+        ("gateway", "-dns-port=53", False),
+        ("gateway", "-grpc-port=-1", False),
+        ("gateway", "-grpc-port=9502", True),
+        ("gateway", '-hcl=addresses{grpc="unix:///run/a"}', True),
+        ("dns", "-grpc-port=9502 -grpc-addr=127.0.0.1", False),
+        ("dns", '-hcl=addresses{dns="unix:///run/a"}', True),
+    ],
+)
+def test_a_service_starts_without_its_default_port_only_if_it_has_another_listener(role, flags, may_start):
+    assert (("dns" if role == "dns" else "http") in settings_of(role, flags).ports.unasked) is may_start
