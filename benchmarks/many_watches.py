@@ -34,13 +34,14 @@ from fleet_load import Connection, Door, Http, send_all
 from many_watches_clients import GONE, KINDS, NAMES, RATE_S, Reads, Watchers, keep_reading
 from rows import Row
 
-from rostra.common.accepting import SHARES
 from rostra.common.rpc.channels import connect
 from tests.support.consul import Agent, running_consul
 from tests.support.waiting import eventually
 
 PATIENCE_S: Final = 180.0
 MOST_MS: Final = 500.0
+HTTP_SHARE = 0.4
+"""The part of a server's open files that HTTP may use."""
 OTHER_FILES: Final = 200
 ON_A_STREAM: Final = 100
 SERVERS: Final = 3
@@ -181,7 +182,7 @@ def main() -> int:
     options = parser.parse_args()
     _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
-    over_http = min(options.watches, int(most_files * SHARES["http"]) - OTHER_FILES) if most_files > 0 else options.watches
+    over_http = min(options.watches, int(most_files * HTTP_SHARE) - OTHER_FILES) if most_files > 0 else options.watches
     with ExitStack() as stack:
         folder, agents = Path(stack.enter_context(tempfile.TemporaryDirectory())), []
         for number in range(1, SERVERS + 2):

@@ -76,6 +76,7 @@ services:
     <<: *role
     network_mode: host
     command: [catalog, *secrets, *alone, *name, *data, *bind, "-metrics-addr=127.0.0.1:9109"]
+    environment: {ROSTRA_DISABLE_KV_KEY_VALIDATION: "false"}
   local:
     <<: *role
     command: [local, *secrets, *alone, *name, *data, "-metrics-addr=0.0.0.0:9107"]

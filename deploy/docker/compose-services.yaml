@@ -47,6 +47,7 @@ x-server-settings: &server
   ROSTRA_SERVER: "true"
   ROSTRA_INIT_FROM: /secrets/servers/cluster.json
   ROSTRA_BOOTSTRAP_EXPECT: "3"
+  ROSTRA_DISABLE_KV_KEY_VALIDATION: "false"
   ROSTRA_RETRY_JOIN: gossip-1,gossip-2,gossip-3
   ROSTRA_DATA_DIR: /var/lib/rostra
   ROSTRA_BIND_ADDR: 0.0.0.0

@@ -24,6 +24,7 @@ x-server: &server
     - agent
     - -init-from=/secrets/servers/cluster.json
     - -bootstrap-expect=3
+    - -hcl=disable_kv_key_validation=false
     - -data-dir=/var/lib/rostra
     - -bind=0.0.0.0
     - -metrics-addr=0.0.0.0:9107

@@ -2,3 +2,5 @@
 # is read as configuration.
 init_from        = "/etc/rostra-cluster.json"
 bootstrap_expect = 3
+
+disable_kv_key_validation = false

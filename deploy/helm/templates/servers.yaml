@@ -3,6 +3,9 @@
 {{- $ports := omit (include "rostra.serverPorts" . | fromYaml) "metrics" -}}
 {{ include "rostra.nodeConfig" . }}
 server: true
+{{- if ne .Values.security "none" }}
+disable_kv_key_validation: false
+{{- end }}
 {{- if .Values.ipv6 }}
 bind_addr: "::"
 {{- end }}

@@ -113,6 +113,7 @@ class GrpcSettings(msgspec.Struct, frozen=True, kw_only=True):
     unix_sockets: Ownership
     keepalive_s: tuple[float, float]
     """The interval and the timeout of pings."""
+    handshake_timeout_s: float
     call_limit_s: float
     """The deadline of a forwarded call that does not block."""
     follows_views: bool

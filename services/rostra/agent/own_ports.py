@@ -56,7 +56,7 @@ class OwnPorts:
 def _listeners() -> tuple[set[Port], set[str]]:
     """The ports, and the paths of unix sockets. A UDP socket counts if TCP has the same port: the others are those of clients."""
     tcp, udp, paths = set[Port](), set[Port](), set[str]()
-    for each in _sockets():
+    for each in own_sockets():
         with contextlib.suppress(OSError):  # a thread of gRPC has closed it
             name, listens = each.getsockname(), each.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN)
             if each.family is socket.AF_UNIX and listens and isinstance(name, str):
@@ -66,7 +66,7 @@ def _listeners() -> tuple[set[Port], set[str]]:
     return tcp | {port for port in udp if Port(port.host, port.number, socket.SOCK_STREAM) in tcp}, paths
 
 
-def _sockets() -> Iterator[socket.socket]:
+def own_sockets() -> Iterator[socket.socket]:
     """Yields each socket of this process. It stays the property of its owner."""
     for name in os.listdir(DESCRIPTORS) if os.path.isdir(DESCRIPTORS) else ():
         try:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from prometheus_client import Gauge
 
+from rostra.agent.full_ports import watch_ports
 from rostra.agent.housekeeping import next_round
 from rostra.agent.own_ports import OwnPorts
 from rostra.common.disk_threads import on_disk
@@ -54,6 +55,7 @@ class Vitals(Part):
         clock = asyncio.get_running_loop().time
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._look_at_files(clock), name="vitals: files")
+            tasks.create_task(watch_ports(), name="vitals: full ports")
             while True:
                 for kind, measure in self._measures.items():
                     self._judge(kind, measure(), clock())

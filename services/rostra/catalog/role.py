@@ -53,6 +53,7 @@ from rostra.catalog.driver.kept_results import with_kept_results
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.log_time import LogTimeKeeper
 from rostra.catalog.driver.read_rounds import ReadRounds
+from rostra.catalog.kv.key_names import check_new_names
 from rostra.catalog.kv.servicer import KeyValueServicer
 from rostra.catalog.links.channel import LinkChannel
 from rostra.catalog.links.dialling import Dialler
@@ -160,6 +161,7 @@ class CatalogSettings(Struct, frozen=True, kw_only=True):
     """None: this server makes no scheduled backups."""
     seal_to: str = ""
     """The setting ``backup.seal_to``. It also holds for backups that are saved by hand."""
+    validates_key_names: bool = False
     value_bytes: Callable[[], int] = lambda: SMALL_VALUE_BYTES
     """Returns the size of the largest value of a key that this server proposes."""
     node_enforces: bool = False
@@ -544,6 +546,7 @@ class CatalogRole:
 
     def _admit(self, command: Command, author: Author) -> None:
         check_value_sizes(command, self._settings.value_bytes(), self._identity.name)
+        check_new_names(command, self.driver.state.store.keys.get, refuses=self._settings.validates_key_names)
         name, node_id = SENDER.get() or ((self._identity.name, self._identity.id) if author.kind is AuthorKind.AGENT else ("", ""))
         sender = Sender(name, node_id, is_sync=author.kind in (AuthorKind.AGENT, AuthorKind.LEADER))
         refuse_duplicate_id(command, sender, self.driver.state.store, self.members.named if self.members.is_current else None)

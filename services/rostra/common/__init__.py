@@ -19,7 +19,7 @@ Packages, each of which imports only those above it:
 Single modules:
 
 ``dns_config``      the DNS settings, for the configuration and the DNS service
-``listening``       binds sockets; ``accepting`` limits their connections
+``listening``       binds sockets; ``accepting`` takes their connections, within ``port_budgets``
 ``sending``         detects a client that has stopped reading
 ``aws``             the region of AWS
 ``name_lookup``     resolves host names, each in a thread of its own

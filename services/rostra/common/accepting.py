@@ -1,33 +1,23 @@
-"""Accepts the connections of clients, but leaves descriptors for the log, snapshots, peers and checks (docs/reference/limits.md).
+"""Accepts connections within the budget of their port (``port_budgets``).
 
-The system gives each new file the lowest free number. So a connection with the number N shows that N files are open, whatever they are, and
-nothing has to be counted: clients may keep only the low numbers. The event loop's own server cannot refuse here, because it reports a
-connection with TLS only after the handshake.
+The event loop's own server cannot do that, because it reports a connection with TLS only after the handshake.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
-import math
-import resource
 import select
 import socket
 import ssl
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from prometheus_client import Counter
 
+from rostra.common.port_budgets import budget_of
 from rostra.connecting.keepalive import keep_alive
 
-log = logging.getLogger("rostra.agent")
-
-SHARES: Final = {"http": 0.65, "dns": 0.70}
-"""Part of the limit of open files at which a door refuses connections. DNS still answers when HTTP is full."""
-GRPC_SHARE: Final = 0.15
-"""Part of the limit that the public gRPC port may use besides. gRPC accepts its connections itself, and can only count them."""
 BACKLOG: Final = 2048
 AT_ONCE: Final = 16
 """Connections that one listener accepts in a turn of the event loop."""
@@ -38,22 +28,20 @@ BEGIN_S: Final = 0.5
 TLS_SHUTDOWN_S: Final = 365 * 86400.0
 """Disables the event loop's limit of 30 s for closing a TLS connection, which would truncate a response that the client is still reading.
 Each protocol disconnects a closing connection that makes no progress."""
-WARN_S: Final = 60.0
-"""Shortest time between two warnings of a listener."""
+_WITH_TLS: Final = {"http": "https", "dns": "dns_tls"}
 
 _REFUSED: Final = Counter(
     "rostra_connections_refused", "Connections refused to reserve file descriptors for the Raft log and for peers", ["door"]
 )
 
 
-def open_files_limit() -> int:
-    """How many files this process may have open."""
-    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return limit if limit > 0 else 2**31 - 1
+def as_streams(serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Any], limit: int) -> Callable[[], asyncio.Protocol]:
+    """Returns the protocol factory that ``asyncio.start_server`` would use."""
+    return lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(limit), serve)
 
 
 class Listener:
-    """Serves a bound socket until ``close``. ``door`` is a key of ``SHARES``. A refused connection gets ``refusal``, unless it expects
+    """Serves a bound socket until ``close``. ``door`` names the port. A refused connection gets ``refusal``, unless it expects
     TLS, and is closed."""
 
     def __init__(
@@ -66,15 +54,13 @@ class Listener:
         tls: ssl.SSLContext | None = None,
         handshake_timeout_s: float | None = None,
     ) -> None:
-        self._door = door
+        self._budget = budget_of(door if tls is None else _WITH_TLS[door])
         self._listener = listener
         self._connect = connect
         self._refusal = refusal if tls is None else b""
         self._tls = tls
         self._handshake_timeout_s = handshake_timeout_s if tls is not None else None
-        self._limit = open_files_limit()
         self._refused = _REFUSED.labels(door)
-        self._warned_at = -math.inf
         self._beginning: dict[asyncio.Task[None], socket.socket | None] = {}
         """Connections that the protocol does not have yet, each with its socket until the event loop takes that."""
         self._loop = asyncio.get_running_loop()
@@ -117,11 +103,10 @@ class Listener:
                 self._loop.remove_reader(self._listener.fileno())
                 self._loop.call_later(PAUSE_S, self._listen)
                 return
-            connection.setblocking(False)
-            if connection.fileno() >= self._limit * SHARES[self._door]:
+            if (admitted := self._budget.admit(connection)) is None:
                 self._refuse(connection)
             else:
-                self._beginning[self._loop.create_task(self._begin(connection), name="new connection")] = connection
+                self._beginning[self._loop.create_task(self._begin(admitted), name="new connection")] = admitted
 
     async def _begin(self, connection: socket.socket) -> None:
         task = asyncio.current_task()
@@ -142,17 +127,10 @@ class Listener:
 
     def _refuse(self, connection: socket.socket) -> None:
         with connection, contextlib.suppress(OSError):
+            connection.setblocking(False)
             connection.send(self._refusal)
             connection.recv(65536)  # unread bytes would turn the close into a reset
         self._refused.inc()
-        if self._loop.time() - self._warned_at >= WARN_S:
-            self._warned_at = self._loop.time()
-            facts = {
-                "door": self._door,
-                "limit": self._limit,
-                "advice": "raise it with ulimit -n or systemd's LimitNOFILE=",
-            }
-            log.warning("the clients' share of the limit of open files is reached: new connections are refused", extra=facts)
 
 
 def has_unread_bytes(transport: asyncio.BaseTransport) -> bool:

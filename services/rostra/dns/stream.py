@@ -8,6 +8,7 @@ from collections import Counter
 from typing import Final, cast
 
 from rostra.common.accepting import has_unread_bytes
+from rostra.common.port_budgets import budget_of
 from rostra.common.sending import SendProgress
 from rostra.dns import metrics
 from rostra.dns.core.wire import HEADER_SIZE, Transport
@@ -30,7 +31,10 @@ class Connections:
         self.open: set[Connection] = set()
 
     def admit(self, connection: Connection, client: str) -> bool:
-        if len(self.open) >= self._max_connections or self._by_client[client] >= self._max_per_client:
+        if len(self.open) >= self._max_connections:
+            budget_of("dns").report_full()
+            return False
+        if self._by_client[client] >= self._max_per_client:
             metrics.TOO_MANY_CONNECTIONS.inc()
             return False
         self.open.add(connection)

@@ -14,6 +14,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
+from rostra.common.accepting import Listener, as_streams
+from rostra.common.port_budgets import budget_of
 from rostra.gossip.core import Core
 from rostra.gossip.effects import CoreEvent, OpenStream
 from rostra.gossip.swim.admission import Networks
@@ -45,6 +47,7 @@ class Driver:
         sockets: tuple[socket.socket, socket.socket],
         on_events: Callable[[Sequence[CoreEvent]], None],
         networks: Networks,
+        port_name: str,
     ) -> None:
         self.counters: Counter[str] = Counter()
         self.on_tick: Callable[[float], None] = lambda now: None
@@ -54,6 +57,7 @@ class Driver:
         self._sockets = sockets
         self._on_events = on_events
         self._networks = networks
+        self._port_name = port_name
         self._loop = asyncio.get_running_loop()
         self._failure: asyncio.Future[None] = self._loop.create_future()
         self._packets: PacketSocket | None = None
@@ -68,12 +72,11 @@ class Driver:
     async def run(self, ready: asyncio.Event) -> None:
         """Serves until cancelled. Raises any error that the core raises."""
         udp, tcp = self._sockets
-        server: asyncio.Server | None = None
+        server: Listener | None = None
         async with asyncio.TaskGroup() as self._tasks:
             try:
-                server = await asyncio.start_server(self._on_connection, sock=tcp, limit=_READ_BYTES, start_serving=False)
                 self._packets = await PacketSocket.open(udp, self._on_packet, self.counters)
-                await server.start_serving()
+                server = Listener(self._port_name, tcp, as_streams(self._on_connection, _READ_BYTES))
                 self._flush()
                 ready.set()
                 await self._failure
@@ -85,6 +88,7 @@ class Driver:
                     self._packets.close()
                 if server is not None:
                     server.close()
+                tcp.close()
 
     def command(self, run: Callable[[float], Result]) -> Result:
         """Calls ``run`` with the current time, then performs the effects of the core. Errors of ``run`` are raised to the caller."""
@@ -185,6 +189,8 @@ class Driver:
     def _on_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         assert self._tasks is not None
         if self._is_closed or self._inbound_streams >= _INBOUND_STREAMS_MAX:
+            if not self._is_closed:
+                budget_of(self._port_name).report_full()
             self.counters["streams_refused"] += 1
             writer.close()
             return

@@ -168,7 +168,7 @@ class Pool:
         ``Conflict`` if the pool votes for another process with the same name, and ``Unavailable`` if no join succeeded."""
         core, envelope = self._build(self.bind())
         assert self._sockets is not None
-        driver = Driver(core, envelope, self._sockets, self._on_events, self.config.networks)
+        driver = Driver(core, envelope, self._sockets, self._on_events, self.config.networks, f"serf_{self.config.pool}")
         faults = NetworkFaults(self.config.pool, core.config.address)
         driver.on_tick = lambda now: faults.look(now, is_udp_blocked=core.is_udp_blocked)
         self._running = core, driver

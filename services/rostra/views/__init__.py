@@ -14,6 +14,7 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``waiting_readers``   blocking reads, which wait for a view to change
 ``token_watch``       what the catalog says about the tokens in use, apart from the topics
 ``callers``           what each token may see and do in this process; ``limited_reader`` reads the views with its rights
+``senders``           which callers a gRPC port exempts from reading in turns
 ``agreement``         whether access control is on, by the word of the catalog; refuses a catalog that lacks it
 ``hub``               what the roles use, through the interfaces in ``reader``; with its ``limits`` and ``metrics``
 ``link_hub``          the hub of a linked cluster, whose rights depend on the token in this one

@@ -55,13 +55,14 @@ class Rights:
     """What one token may do and see in this process. After a change of that, ``is_current`` is False for good, and the listeners are
     called."""
 
-    __slots__ = ("_listeners", "caller", "is_current", "scope", "visible")
+    __slots__ = ("_listeners", "caller", "is_current", "may_write_keys", "scope", "visible")
 
     def __init__(self, caller: Caller, visible: Mapping[TopicKind, str]) -> None:
         """``visible`` names what the token may see of each kind of topic. A kind without a name is seen as everybody sees it. Rights
         with the same ``scope`` see the same."""
         self.caller = caller
         self.is_current = True
+        self.may_write_keys = caller.allows_any(Resource.KEY, Level.WRITE)
         self.scope = tuple(visible.values())
         self.visible = visible
         self._listeners: set[Callable[[], None]] = set()

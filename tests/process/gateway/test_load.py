@@ -47,7 +47,7 @@ def test_a_server_goes_on_writing_while_clients_want_all_of_its_256_files(tmp_pa
             for number in range(40):  # on the connection that was there before
                 assert agent.api.put(f"/v1/kv/{number}", "x" * 400_000).status_code == 200
             assert len(list(Path(f"/proc/{agent.only.pid}/fd").iterdir())) <= 256 * 0.85 + 2
-            agent.only.wait_for_line(r"clients' share of the limit of open files is reached.*door=http.*limit=256")
+            agent.only.wait_for_line(r"a port is at its connection limit.*port=http.*limit=256")
             metrics = agent.api.get("/v1/agent/metrics?format=prometheus").text
             assert set(re.findall(r'rostra_connections_refused_total\{door="(\w+)"\} [1-9]', metrics)) == {"http", "dns"}
         with grpc.insecure_channel(agent.grpc_address) as channel:

@@ -36,7 +36,11 @@ VALUES = {
     "log_level": "debug",
     "telemetry.prefix_filter": ["-consul.raft"],
 }
-ALIASES = {"http_config.read_header_timeout": "http_config.header_timeout", "http_config.read_timeout": "http_config.body_timeout"}
+ALIASES = {
+    "limits.http_max_request_body_size": "http_config.max_body_bytes",
+    "http_config.read_header_timeout": "http_config.header_timeout",
+    "http_config.read_timeout": "http_config.body_timeout",
+}
 
 
 def other_value(key):

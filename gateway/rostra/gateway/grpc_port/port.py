@@ -10,13 +10,12 @@ import grpc
 from grpc import aio
 from msgspec import Struct
 
-from rostra.common.accepting import GRPC_SHARE, open_files_limit
 from rostra.common.listening import UNIX, Ports
 from rostra.common.model.addresses import host_port
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import RaftSource
 from rostra.common.rpc.caller import CLIENT, peer_address
-from rostra.common.rpc.doors import Door
+from rostra.common.rpc.doors import Door, PortLimits
 from rostra.common.rpc.forward import forward, readiness
 from rostra.common.rpc.gate import guarded
 from rostra.common.rpc.handlers import Handlers
@@ -38,6 +37,7 @@ from rostra.gateway.grpc_port.view_reads import DatacenterViews, with_view_reads
 from rostra.gateway.settings import GrpcSettings
 from rostra.v1 import gossip_pb2_grpc
 from rostra.views.hub import Hub
+from rostra.views.senders import CachedSenders
 from rostra.views.servers import Servers
 
 if TYPE_CHECKING:
@@ -93,6 +93,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     handlers = with_near_agent(with_http_rules(handlers, settings), identity.name)
     ready |= backends.readiness
     ready |= {"rostra.v1.NodeService": lambda: True, XDS_SERVICE: ready["rostra.v1.CatalogService"]}
+    senders = CachedSenders(hub.callers, lambda: backends.tokens.for_requests if backends.tokens else "")
     return Door(
         "gRPC port",
         [f"unix:{host.removeprefix(UNIX)}" if host.startswith(UNIX) else host_port(host, settings.port) for host in settings.addresses],
@@ -103,7 +104,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
         if_taken=report_taken_port if settings.is_port_optional else None,
         is_public=True,
         ports=ports,
-        max_connections=int(open_files_limit() * GRPC_SHARE),
+        limits=PortLimits("grpc", settings.handshake_timeout_s, senders),
         keepalive_s=settings.keepalive_s,
         explain_missing=explain_missing,
     )

@@ -9,6 +9,7 @@ from typing import Final
 from rostra.gateway.api.agent import dns_over_https
 from rostra.gateway.http.answer import ACL_POLICY, TEXT, VARY, Answer, Header, text_answer
 from rostra.gateway.http.browsers import WebPages
+from rostra.gateway.http.request import clean_path
 from rostra.gateway.settings import GatewaySettings
 
 READING_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
@@ -43,8 +44,10 @@ class Rules:
         return text_answer(403, reason) if reason else None
 
     def is_blocked(self, path: str) -> bool:
-        """Whether a path prefix in ``http_config.block_endpoints`` covers the path."""
-        return path.startswith(self._blocked)
+        """Whether a path prefix in ``http_config.block_endpoints`` covers the path, or the normalized key that a read falls back to."""
+        if path.startswith(self._blocked):
+            return True
+        return path.startswith("/v1/kv/") and clean_path(path.encode(errors="replace")).decode().startswith(self._blocked)
 
     def _may_write(self, client: str) -> bool:
         try:

@@ -19,6 +19,7 @@ UNSERVED: Final = {
     "/v1/peering": "cluster peering",
     "/v1/peerings": "cluster peering",
     "/v1/internal": "the console's private API",
+    "/v1/agent/metrics/certificates": "this summary of certificates, whose expiry is in /v1/agent/metrics",
     "/v1/agent/metrics": "metrics as a stream",
     "/v1/operator": "this operator command",
 }
@@ -37,7 +38,7 @@ def unserved_answer(path: str, *, has_access_control: bool) -> Answer | None:
     if path.startswith("/v1/acl/") and parts[3] in LEGACY:
         # The rest of the path is a secret.
         return text_answer(410, f"/v1/acl/{parts[3]} belongs to the tokens of Consul before 1.4: use /v1/acl/token and /v1/acl/policy")
-    for length in (4, 3):
+    for length in (5, 4, 3):
         feature = UNSERVED.get("/".join(parts[:length]))
         if feature is not None:
             return text_answer(501, f"{path} is not served: rostra does not have {feature}; see docs/reference/differences.md")

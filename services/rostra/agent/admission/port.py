@@ -17,6 +17,7 @@ from prometheus_client import Counter
 from rostra.agent.admission.exchange import ANSWER_S, MAX_LINE_BYTES, Answer, Request
 from rostra.common.listening import bind_port
 from rostra.common.part import Part
+from rostra.common.port_budgets import budget_of
 
 log = logging.getLogger("rostra.agent")
 
@@ -40,6 +41,7 @@ class AdmissionPort(Part):
         self._port = port
         self._tls = tls
         self._answer = answer
+        self._budget = budget_of("admission")
         self._listener: socket.socket | None = None
         self._callers: collections.Counter[str] = collections.Counter()
 
@@ -57,18 +59,24 @@ class AdmissionPort(Part):
                     await asyncio.sleep(PAUSE_S)
                     continue
                 host = host.removeprefix("::ffff:")
-                if self._callers.total() >= MAX_CONNECTIONS or self._callers[host] >= MAX_OF_HOST:
+                if (admitted := self._admit(connection, host)) is None:
                     connection.close()
                     _DROPPED.labels("too many").inc()
                     await asyncio.sleep(0)
                 else:
                     self._callers[host] += 1
-                    tasks.create_task(self._serve(connection, host), name="admission")
+                    tasks.create_task(self._serve(admitted, host), name="admission")
                     await asyncio.sleep(PAUSE_S)
 
     async def stop(self) -> None:
         if self._listener is not None:
             self._listener.close()
+
+    def _admit(self, connection: socket.socket, host: str) -> socket.socket | None:
+        if self._callers.total() >= MAX_CONNECTIONS:
+            self._budget.report_full()
+            return None
+        return self._budget.admit(connection) if self._callers[host] < MAX_OF_HOST else None
 
     async def _serve(self, connection: socket.socket, host: str) -> None:
         reader = asyncio.StreamReader(MAX_LINE_BYTES)

@@ -87,6 +87,7 @@ def _settings(process: ProcessContext) -> CatalogSettings:
         access=_access_settings(process),
         audit=_audit_settings(process.settings.audit),
         value_bytes=lambda: _value_bytes(process.reloader.loaded.settings),
+        validates_key_names=not process.settings.limits.disable_kv_key_validation,
         node_enforces=process.node_enforces,
         first_backup=_first_backup(process),
     )

@@ -220,6 +220,7 @@ def grpc_settings(settings: Settings) -> GrpcSettings:
         is_port_optional="grpc" in settings.ports.unasked,
         unix_sockets=socket_ownership(settings),
         keepalive_s=(public.keepalive_interval_s, public.keepalive_timeout_s),
+        handshake_timeout_s=settings.limits.rpc_handshake_timeout_s,
         call_limit_s=call_limit_s(settings.server.rpc_hold_timeout_s),
         follows_views=roles.catalog_by_gossip or len(roles.catalog) > 1 or (settings.acl.enabled and not settings.acl.report_only),
         block_endpoints=settings.http.blocked_paths if public.follows_http else (),

@@ -17,7 +17,11 @@ from rostra.common.shared_folder import own_folder
 from rostra.common.system import SOCKET_PATH_MAX
 from rostra.common.watches.plans import OF_THE_MESH, Plan, read_plan
 
-HTTP_ALIASES = {"http_config.read_header_timeout": "http_config.header_timeout", "http_config.read_timeout": "http_config.body_timeout"}
+HTTP_ALIASES = {
+    "limits.http_max_request_body_size": "http_config.max_body_bytes",
+    "http_config.read_header_timeout": "http_config.header_timeout",
+    "http_config.read_timeout": "http_config.body_timeout",
+}
 META_COUNT_MAX, META_KEY_MAX, META_VALUE_MAX = 64, 128, 512
 LABEL_MAX = 63
 NODE_NAME_MAX = 255
@@ -123,6 +127,8 @@ def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, fou
     for path in ("bootstrap", "bootstrap_expect"):
         if values[path] and not is_server:
             diagnostics.problem(merged.origin(path), f"{path} is for servers: add -server")
+    if not values[path := "disable_kv_key_validation"] and not is_server and not {"consensus", "catalog"} & set(values["roles"]):
+        diagnostics.warn(merged.origin(path), f"{path} has no effect in this process: set it on the servers, which check all key names")
     if values["bootstrap"] and expected > 1:
         diagnostics.problem(merged.origin("bootstrap"), f"bootstrap contradicts bootstrap_expect = {expected}: leave one of them out")
     if is_dev and expected > 1:

@@ -260,6 +260,8 @@ class Limits(Group, frozen=True):
     http_max_conns_per_client: int
     http_max_watch_conns_per_client: int
     https_handshake_timeout_s: float
+    rpc_handshake_timeout_s: float
+    disable_kv_key_validation: bool
     kv_max_value_size: int
     txn_max_req_len: int
     max_view_bytes: int

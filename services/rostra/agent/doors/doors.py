@@ -21,7 +21,7 @@ from rostra.common.model.addresses import host_port
 from rostra.common.rpc.addressee import Recipient
 from rostra.common.rpc.batches.serving import with_batches
 from rostra.common.rpc.channels import VANISHED_S
-from rostra.common.rpc.doors import KEEPALIVE_S, Door
+from rostra.common.rpc.doors import KEEPALIVE_S, Door, PortLimits
 from rostra.common.rpc.gate import Judges, Standing, guarded
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness
@@ -61,7 +61,7 @@ def build_doors(
     settings, roles = process.settings, process.settings.roles
     link_methods = cache(partial(catalog.role.link_methods, catalog.handlers, settings.limits.max_link_calls)) if catalog else None
     if consensus or roles.dev_addr or roles.grpc_addr:
-        yield from _tcp_doors(process, control, readiness, consensus, catalog, link_methods)
+        yield from _tcp_doors(process, control, readiness, consensus, catalog, hub, link_methods)
     if process.folder is not None:
         sockets = [process.folder.socket(role) for role in roles.run]
         marked = _for_marks(process, link_methods, lambda context: True)  # the file mode protects the sockets
@@ -82,16 +82,21 @@ def _tcp_doors(
     readiness: Readiness,
     consensus: Service[ConsensusRole | EtcdRole] | None,
     catalog: Service[CatalogRole] | None,
+    hub: Hub | None,
     link_methods: LinkMethods,
 ) -> Iterator[ProcessDoor]:
     """Yields the server port, ``-grpc-addr`` and the port of ``-dev``, after the checks that they share."""
     from rostra.agent.doors.rights import DoorRights, ask_catalog
     from rostra.agent.tls.peer_names import PeerNames
+    from rostra.views.senders import CachedSenders
 
     settings, roles, identity = process.settings, process.settings.roles, process.identity
     expected = CertificateNames.of(identity.datacenter, settings.dns.domain)
     names, own, members = PeerNames(process.wiring.certificates, expected), process.wiring.certificates.internal_rpc, None
     yield (rights := DoorRights(process, lambda: bool(catalog and catalog.role.access.refusal)))
+    has_strangers = rights.is_on and not (own is not None and own.settings.verify_incoming)
+    senders = CachedSenders(hub.callers if hub else None) if has_strangers else None
+    limits = partial(PortLimits, handshake_timeout_s=settings.limits.rpc_handshake_timeout_s, senders=senders)
     if settings.admission.is_on and own is not None:
         from rostra.agent.doors.member_check import MemberCheck
 
@@ -102,7 +107,9 @@ def _tcp_doors(
         if members is not None:
             served = members.before(served, Listener.SERVER_PORT, cache(partial(_for_links, process, link_methods)))
         recipient = Recipient(identity, ("gossip", "consensus", "catalog"))
-        yield Door(Listener.SERVER_PORT.value, [address], served, readiness, door_credentials(own), recipient=recipient)
+        yield Door(
+            Listener.SERVER_PORT.value, [address], served, readiness, door_credentials(own), recipient=recipient, limits=limits("server")
+        )
     role_ports = {roles.grpc_addr: _role_door_on_tcp(process, names, rights)} if roles.grpc_addr else {}
     if has_dev_port := bool(roles.dev_addr) and process.folder is not None:
         from rostra.agent.doors.dev_port import dev_port_methods
@@ -118,6 +125,7 @@ def _tcp_doors(
             door_credentials(own),
             if_taken=report_taken_port if has_dev_port else None,
             ports=process.ports("dns"),  # a second DNS process shares this port too
+            limits=limits("grpc_addr" if address == roles.grpc_addr else "dev"),
             keepalive_s=ROLE_KEEPALIVE_S if consensus else KEEPALIVE_S,
             recipient=Recipient(identity, roles.run, roles.observer),
             marked=_for_marks(process, link_methods, partial(_may_mark, process, names), guard) if guard else None,

@@ -10,13 +10,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from rostra.agent.node.node import Node
 from rostra.agent.process import Role
-from rostra.common.listening import refusal
+from rostra.common.accepting import Listener, as_streams
+from rostra.common.listening import bind_port, refusal
 from rostra.common.model.processes import ProcessState
 from rostra.common.rpc.time_slices import take_turn
 from rostra.common.sending import SendProgress
@@ -41,20 +43,25 @@ class _HttpPort(ABC):
 
     def __init__(self, address: str) -> None:
         self._address = address
-        self._server: asyncio.Server | None = None
+        self._listeners: list[Listener] = []
 
     async def stop(self) -> None:
-        if self._server is not None:
-            self._server.close()
+        while self._listeners:
+            self._listeners.pop().close()
 
     async def _listen(self) -> None:
         host, _, port = self._address.rpartition(":")
         try:
-            self._server = await asyncio.start_server(self._serve, host.strip("[]") or "127.0.0.1", int(port), limit=MAX_HEAD_BYTES)
+            found = await asyncio.get_running_loop().getaddrinfo(host.strip("[]") or "127.0.0.1", int(port), type=socket.SOCK_STREAM)
         except OSError as error:
             raise refusal("metrics port", self._address, error) from None
         except ValueError as error:
             raise RostraError(f"metrics port: cannot listen on {self._address}: {error}") from None
+        with contextlib.ExitStack() as on_error:
+            addresses = {str(address[0]) for *_, address in found}
+            bound = [on_error.enter_context(bind_port("metrics port", each, int(port), socket.SOCK_STREAM)) for each in addresses]
+            on_error.pop_all()
+        self._listeners = [Listener("metrics", each, as_streams(self._serve, MAX_HEAD_BYTES)) for each in bound]
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:

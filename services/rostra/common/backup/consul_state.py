@@ -67,6 +67,7 @@ class Type(enum.IntEnum):
     AUTH_METHOD = 27
     CHUNKS = 29
     SYSTEM_METADATA = 31
+    FEATURE_GATES = 45
 
 
 _STORED: Final[Mapping[int, type[Any]]] = {
@@ -337,6 +338,8 @@ def _foreign(number: int, value: Any) -> list[Record | Finding]:
         return [Finding("configuration entry", _entry_name(value), _NO_MESH)]
     if number == Type.SYSTEM_METADATA:  # since Consul 1.9. Not the value: that of server-management-token is a secret
         return [Finding("system metadata", shown(text(fields.get(b"Key"))), "only Consul's servers need it", is_internal=True)]
+    if number == Type.FEATURE_GATES:  # since Consul 2.1
+        return [Finding("feature gate state", "", "only Consul's servers need it", is_internal=True)]
     if number in _INTERNAL:
         return [Finding(f"mesh's {_INTERNAL[number]}", "", _NO_MESH, is_internal=True)]
     # Not the ID: that of a token from before Consul 1.4 is its secret.

@@ -78,6 +78,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         "A port of the node cannot be reached.",
         "Restart that process. If it shares another container's network, restart it after that container.",
     ),
+    "port_full": Kind(
+        "network",
+        False,
+        "A port of the node is at its connection limit, and refuses new clients.",
+        "Find the clients with ss -tn, and limit them in the firewall. If they are legitimate, raise ulimit -n or systemd's LimitNOFILE=.",
+    ),
     "unreachable": Kind(
         "network",
         True,

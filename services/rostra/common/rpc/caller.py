@@ -64,7 +64,7 @@ def take_token(context: Any) -> None:
 
 def own_token(context: Any) -> str:
     """The token that a call from another process has brought; empty: none."""
-    return _in_metadata(context.invocation_metadata() or ())
+    return token_in(context.invocation_metadata() or ())
 
 
 def client_addresses() -> tuple[str, str]:
@@ -84,7 +84,7 @@ def peer_address(context: Any) -> str:
     return unquote(address) if kind in ("ipv4", "ipv6") else str(context.peer())
 
 
-def _in_metadata(metadata: Iterable[tuple[str, str | bytes]]) -> str:
+def token_in(metadata: Iterable[tuple[str, str | bytes]]) -> str:
     """The token in the metadata of a call, also as ``authorization: Bearer``."""
     bearer = ""
     for key, value in metadata:

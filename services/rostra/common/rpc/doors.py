@@ -15,8 +15,11 @@ from typing import Any, Final
 
 import grpc
 from grpc import aio
+from msgspec import Struct
 
 from rostra.common.listening import ALL_IPV4, OWN_PORTS, Ownership, Ports, implies_ipv6, refusal, remove_closed_socket, remove_stale_socket
+from rostra.common.port_budgets import budget_of
+from rostra.common.rpc import intake
 from rostra.common.rpc.addressee import Recipient
 from rostra.common.rpc.caller import LINK_KEY
 from rostra.common.rpc.followed_calls import for_call
@@ -60,6 +63,16 @@ KEEPALIVE_S: Final = (QUIET_S, ANSWER_S)
 gRPC's default, after two hours."""
 
 
+class PortLimits(Struct, frozen=True):
+    """The limits of a port that strangers can reach."""
+
+    port: str
+    """A key of ``port_budgets.GRPC_SHARES``."""
+    handshake_timeout_s: float
+    senders: intake.Senders | None
+    """None if every caller that completes the handshake is trusted."""
+
+
 class Door:
     """One gRPC server. ``name`` is for operators, for example "gRPC port" or "role API"."""
 
@@ -75,15 +88,15 @@ class Door:
         if_taken: Callable[[AddressTaken], None] | None = None,
         is_public: bool = False,
         ports: Ports = OWN_PORTS,
-        max_connections: int = 0,
+        limits: PortLimits | None = None,
         keepalive_s: tuple[float, float] = KEEPALIVE_S,
         recipient: Recipient | None = None,
         explain_missing: Callable[[str], str] | None = None,
         marked: Callable[[], Handlers] | None = None,
     ) -> None:
         """With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``. With
-        ``if_taken``, a TCP address that another process uses is only reported to it. Connections beyond ``max_connections``, if that
-        is not 0, are closed at once. ``is_public``: it is the gRPC port of the gateway. gRPC cannot take a socket of another process, so
+        ``if_taken``, a TCP address that another process uses is only reported to it.
+        ``is_public``: it is the gRPC port of the gateway. gRPC cannot take a socket of another process, so
         it shares ``ports`` by ``SO_REUSEPORT``. With ``recipient``, calls that are meant for another process are refused.
         ``explain_missing`` returns the error message for a path without a method.
         ``marked`` returns the only methods for calls with the mark of a link; without it, the mark is ignored."""
@@ -100,7 +113,7 @@ class Door:
         self.addresses = tuple(addresses)
         self._handlers = handlers
         self._readiness = readiness
-        self._max_connections = max_connections
+        self._limits = limits
         self._keepalive_s = keepalive_s
         self._recipient = recipient
         self._explain_missing = explain_missing
@@ -108,18 +121,16 @@ class Door:
 
     async def start(self) -> None:
         """Opens the listeners. Raises a ``RostraError`` that names the door and the address if an address is in use."""
-        interval_ms, timeout_ms = (min(int(seconds * 1000), 2**31 - 1) for seconds in self._keepalive_s)
-        options = [*_OPTIONS, ("grpc.keepalive_time_ms", interval_ms), ("grpc.http2.ping_timeout_ms", timeout_ms)]
-        options.append(("grpc.so_reuseport", int(self._ports.can_share)))
-        if self._max_connections and self.addresses:  # gRPC counts for each address
-            options.append(("grpc.max_allowed_incoming_connections", max(1, self._max_connections // len(self.addresses))))
-        self._server = aio.server(options=options, maximum_concurrent_rpcs=MAX_CALLS)
+        self._server = aio.server(options=self._options(), maximum_concurrent_rpcs=MAX_CALLS)
         handlers = Handlers()
         handlers.merge(self._handlers)
         handlers.merge(health_handlers(self._readiness))
         methods = {path: self._counted(handler) for path, handler in handlers.methods.items()}
         table = _Table(methods, is_public=self._is_public, recipient=self._recipient, marked=self._marked)
-        self._server.add_generic_rpc_handlers((table, *reflection_handlers(handlers.services, methods)))
+        tables = [table, *reflection_handlers(handlers.services, methods)]
+        if self._limits is not None and self._limits.senders is not None:
+            tables = [intake.Intake(tables, self._limits.senders, self._limits.handshake_timeout_s)]
+        self._server.add_generic_rpc_handlers(tables)
         if self._explain_missing is not None:
             self._server.add_generic_rpc_handlers((_Missing(self._explain_missing),))
         for address in self.addresses:
@@ -158,6 +169,17 @@ class Door:
                 if address.startswith("unix:"):
                     remove_closed_socket(address.removeprefix("unix:"))
 
+    def _options(self) -> list[tuple[str, int]]:
+        interval_ms, timeout_ms = map(_milliseconds, self._keepalive_s)
+        options = [*_OPTIONS, ("grpc.keepalive_time_ms", interval_ms), ("grpc.http2.ping_timeout_ms", timeout_ms)]
+        options.append(("grpc.so_reuseport", int(self._ports.can_share)))
+        if self._limits is not None and self.addresses:
+            options.append(("grpc.max_allowed_incoming_connections", budget_of(self._limits.port).reserve(self.addresses)))
+            options.append(("grpc.server_handshake_timeout_ms", _milliseconds(self._limits.handshake_timeout_s)))
+            if self._limits.senders is not None:
+                options += intake.OPTIONS
+        return options
+
     def _counted(self, handler: Any) -> Any:
         if (behaviour := handler.unary_unary) is None:
             return handler
@@ -191,6 +213,10 @@ class Door:
             if not address.startswith("unix:"):
                 _refuse_taken_port(self.name, address)  # another process may have taken it since
             raise RostraError(f"{self.name}: cannot listen on {address}")
+
+
+def _milliseconds(seconds: float) -> int:
+    return min(int(seconds * 1000), 2**31 - 1)
 
 
 def _refuse_taken_port(door: str, address: str) -> None:

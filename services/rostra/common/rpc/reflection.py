@@ -12,6 +12,7 @@ from google.protobuf import descriptor_pool
 from google.protobuf.descriptor import FileDescriptor
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
+from rostra.common.rpc.intake import WINDOW_BYTES
 from rostra.standard import health_pb2, reflection_pb2
 from rostra.standard.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
@@ -45,6 +46,8 @@ def reflection_handlers(services: Iterable[str], served: Container[str] | None =
 def _answer(
     request: ServerReflectionRequest, services: Sequence[str], describe: Callable[[FileDescriptor], bytes]
 ) -> ServerReflectionResponse:
+    if request.ByteSize() > WINDOW_BYTES:  # no name is that long, and the response would repeat it
+        return _refused(ServerReflectionResponse(), grpc.StatusCode.INVALID_ARGUMENT)
     answer = ServerReflectionResponse(original_request=request)
     file = None
     match request.WhichOneof("message_request"):

@@ -122,7 +122,12 @@ async def end_call(context: Any, code: grpc.StatusCode, text: str, trailers: Ite
     )
     text = _shortened(text, MAX_TEXT_BYTES)
     trailers = with_standard_details(code, text, (_fitted(*each, is_own=is_own) for each in trailers))
-    await context.abort(code, text, _with_reason(code, text, trailers))
+    try:
+        await context.abort(code, text, _with_reason(code, text, trailers))
+    except aio.AbortError as error:
+        # gRPC keeps this error until the next garbage collection, and the frames that it passes through hold the request.
+        asyncio.get_running_loop().call_soon(drop_tracebacks, error)
+        raise
 
 
 def with_standard_details(code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str, Any]]) -> tuple[tuple[str, Any], ...]:

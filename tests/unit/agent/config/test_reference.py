@@ -1,4 +1,4 @@
-"""The public reference of Consul 1.22: each of its keys and flags is known, and so are the forms in which people write them."""
+"""The public reference of Consul 2.1: each of its keys and flags is known, and so are the forms in which people write them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ KEYS = {
         disable_kv_key_validation enable_script_checks enable_local_script_checks enable_xds_load_balancing leave_on_terminate license_path
         default_query_time max_query_time partition pid_file primary_datacenter primary_gateways primary_gateways_interval protocol reap
         reconnect_timeout reconnect_timeout_wan reporting segment segments server server_rejoin_age_max read_replica session_ttl_min
-        skip_leave_on_interrupt translate_wan_addrs use_streaming_backend watches
+        feature_gates federation_state_anti_entropy_sync_interval skip_leave_on_interrupt translate_wan_addrs use_streaming_backend watches
         acl_datacenter acl_default_policy acl_down_policy acl_agent_master_token acl_agent_token acl_enforce_version_8 acl_master_token
         acl_replication_token acl_token acl_ttl enable_acl_replication
         advertise_addr advertise_addr_ipv4 advertise_addr_ipv6 advertise_addr_wan advertise_addr_wan_ipv4 advertise_addr_wan_ipv6
@@ -56,7 +56,7 @@ KEYS = {
     "http_config": """block_endpoints response_headers allow_write_http_from use_cache max_header_bytes read_timeout read_header_timeout
         write_timeout idle_timeout""",
     "limits": """http_max_conns_per_client https_handshake_timeout rpc_handshake_timeout rpc_client_timeout rpc_max_conns_per_client
-        rpc_rate rpc_max_burst kv_max_value_size txn_max_req_len""",
+        rpc_rate rpc_max_burst kv_max_value_size txn_max_req_len grpc_max_conns_per_client http_max_request_body_size""",
     "limits.request_limits": "mode read_rate write_rate",
     "locality": "region zone",
     "peering": "enabled",
@@ -68,7 +68,7 @@ KEYS = {
         circonus_check_id circonus_check_force_metric_activation circonus_check_instance_id circonus_check_search_tag
         circonus_check_display_name circonus_check_tags circonus_broker_id circonus_broker_select_tag disable_hostname
         disable_per_tenancy_usage_metrics dogstatsd_addr dogstatsd_tags enable_host_metrics filter_default metrics_prefix prefix_filter
-        prometheus_retention_time statsd_address statsite_address""",
+        prometheus_retention_time statsd_address statsite_address certificate""",
     "tls.defaults": f"{_OF_TLS} verify_outgoing verify_server_hostname",
     "tls.grpc": f"{_OF_TLS} use_auto_cert",
     "tls.https": f"{_OF_TLS} verify_outgoing",
@@ -99,7 +99,7 @@ def test_only_what_would_open_something_is_refused_and_says_what_to_write() -> N
     refused = {path: key for path, key in SETTINGS.items() if key.support is Support.REFUSED}
     assert set(refused) == {
         "auto_config.enabled", "config_entries.bootstrap", "default_intention_policy", "partition", "segment",
-        "segments",
+        "segments", *(f"tls.{section}.tls_ecdh_curves" for section in ("defaults", "https", "grpc", "internal_rpc")),
     }  # fmt: skip
     assert all("remove" in key.note for key in refused.values())
 
@@ -110,6 +110,14 @@ def test_only_what_would_open_something_is_refused_and_says_what_to_write() -> N
     [
         ('default_intention_policy = "allow"', False),
         ('default_intention_policy = "deny"', True),
+        ('tls { https { tls_ecdh_curves = ["X25519"] } }', True),
+        ('tls { defaults { tls_ecdh_curves = "X25519,P-256" } }', True),
+        ("limits { grpc_max_conns_per_client = 100 }", False),
+        ("limits { rpc_max_conns_per_client = 100 }", False),
+        ('server_rejoin_age_max = "168h"', False),
+        ("feature_gates { bootstrap { some-feature = true } }", False),
+        ("telemetry { certificate { enabled = true warning_threshold_days = 30 } }", False),
+        ('federation_state_anti_entropy_sync_interval = "5s"', False),
         ('config_entries { bootstrap { kind = "proxy-defaults" name = "global" } }', False),
         ('config_entries { bootstrap = [{ kind = "proxy-defaults" }, { Kind = "service-intentions" }] }', True),
         ("auto_encrypt { allow_tls = true }", False),
@@ -195,3 +203,13 @@ def test_zero_and_less_stand_for_no_limit_or_the_default(path: str, texts: str, 
 def test_the_timeouts_of_http_have_consuls_names_too(text: str, header_s: float, body_s: float, loaded: Load) -> None:
     http = loaded("-dev", f"-hcl=http_config {{ {text} }}").settings.http
     assert (http.header_timeout_s, http.body_timeout_s) == (header_s, body_s)
+
+
+def test_consuls_name_sets_the_body_limit(loaded):
+    assert loaded("-dev", "-hcl=limits { http_max_request_body_size = 4096 }").settings.http.max_body_bytes == 4096
+
+
+@pytest.mark.parametrize("is_server", [False, True])
+def test_a_client_warns_that_only_servers_check_key_names(loaded, is_server):
+    found = loaded("-data-dir=/d", "-bind=127.0.0.1", "-hcl=disable_kv_key_validation=false", *["-server"] * is_server)
+    assert ("set it on the servers" in str(found.warnings)) != is_server

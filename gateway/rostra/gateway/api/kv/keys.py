@@ -119,6 +119,8 @@ class KeyEndpoints(Subject):
                     headers.append((b"X-Rostra-Lock-Delay", b"%.1f" % outcome.retry_after_s))
             case BadRequest(field="value"):  # too large for the server
                 raise HttpError(413, str(outcome)) from outcome
+            case BadRequest(field="key"):
+                raise HttpError(400, str(outcome)) from outcome
             case BadRequest():  # such as an unknown session; Consul's status
                 raise HttpError(500, str(outcome)) from outcome
             case _:

@@ -13,6 +13,7 @@ ONE_CONSOLE = "the agent serves its own console"
 NO_METRICS = "the console shows no metrics of services"
 NO_MESH = "there is no mesh"
 NO_PHONE = "rostra makes no update checks"
+NO_ADDRESS_LIMIT = "gRPC cannot count connections by address; use the firewall rule in docs/reference/security.md"
 DAY_S = 24 * 3600.0
 
 
@@ -29,8 +30,8 @@ LIMITS = (
         field="limits.http_max_watch_conns_per_client", minimum=0, reloadable=True),
     Key(WORKS, "limits.https_handshake_timeout", DURATION, 5.0, "TLS handshake timeout for HTTPS.",
         field="limits.https_handshake_timeout_s", minimum=0.1, zero=5.0),
-    Key(HARMLESS, "limits.rpc_handshake_timeout", DURATION, 5.0, "TLS handshake timeout for the server port.",
-        note="gRPC's own limit applies"),
+    Key(WORKS, "limits.rpc_handshake_timeout", DURATION, 5.0, "Timeout for the TLS and HTTP/2 handshakes on all gRPC ports.",
+        field="limits.rpc_handshake_timeout_s", minimum=0.1, zero=5.0),
     Key(HARMLESS, "limits.rpc_client_timeout", DURATION, 60.0, "Timeout for a read from a server.", note="each call has its own deadline"),
     Key(WORKS, "limits.rpc_rate", Kind.FLOAT, -1.0,
         "Rate limit, per second, for client requests that this agent sends to the servers; -1 for no limit.", field="limits.rpc_rate",
@@ -38,7 +39,11 @@ LIMITS = (
     Key(WORKS, "limits.rpc_max_burst", INT, 1000, "Burst size for rpc_rate.", field="limits.rpc_max_burst",
         reloadable=True),
     Key(HARMLESS, "limits.rpc_max_conns_per_client", INT, 100, "Maximum connections from one client to a server.",
-        note="requests between agents share a few connections"),
+        note=NO_ADDRESS_LIMIT, obsolete=True),
+    Key(HARMLESS, "limits.grpc_max_conns_per_client", INT, 100, "Maximum connections from one client to the gRPC port.",
+        note=NO_ADDRESS_LIMIT, obsolete=True),
+    Key(WORKS, "limits.http_max_request_body_size", INT, 1 << 20, "Consul's name for http_config.max_body_bytes.", minimum=1024,
+        maximum=1 << 26, zero=1 << 20, reloadable=True),
     Key(WORKS, "limits.kv_max_value_size", INT, 512 * 1024, "Maximum KV value size in bytes, at most 8 MiB. Raise it on the servers too.",
         field="limits.kv_max_value_size", zero=512 * 1024, maximum=8 << 20, reloadable=True),
     Key(WORKS, "limits.txn_max_req_len", INT, 512 * 1024, "Maximum transaction body size in bytes, at most 8 MiB.",
@@ -99,8 +104,8 @@ HTTP = (
     Key(HARMLESS, "http_config.busy_poll", DURATION, 0.00005, "Busy-wait for the next request.", note="the agent never busy-waits"),
     Key(HARMLESS, "disable_http_unprintable_char_filter", BOOL, False, "Accept unprintable characters in paths.",
         note="paths are read as the client encoded them"),
-    Key(HARMLESS, "disable_kv_key_validation", BOOL, True, "Accept key names that contain .. or have leading or trailing spaces.",
-        note="such names are always accepted, because a name is never used as a file path"),
+    Key(WORKS, "disable_kv_key_validation", BOOL, True, "On servers: accept new key names with a `..` segment, and only log a warning.",
+        field="limits.disable_kv_key_validation", why="rostra 0.8 accepts such names"),
     Key(HARMLESS, "enable_debug", BOOL, False, "Serve Go's profiler.", note="there is no Go profiler here"),
 )  # fmt: skip
 
@@ -143,6 +148,8 @@ MESH = (
     Key(HARMLESS, "primary_gateways", STRINGS, (), "Gateways of the primary datacenter; repeatable.", flags=("primary-gateway",),
         note=NO_MESH),
     Key(HARMLESS, "primary_gateways_interval", DURATION, 30.0, "Interval between attempts to reach them.", note=NO_MESH),
+    Key(HARMLESS, "federation_state_anti_entropy_sync_interval", DURATION, 0.0, "Interval of the mesh gateways' sync.", note=NO_MESH),
+    Key(HARMLESS, "feature_gates", Kind.TABLE, None, "Switches for Consul's optional features.", note="rostra has no feature gates"),
     Key(HARMLESS, "disable_anonymous_signature", BOOL, True, "Omit the ID from update checks.", note=NO_PHONE),
     Key(HARMLESS, "disable_update_check", BOOL, True, "No update checks.", note=NO_PHONE),
     Key(HARMLESS, "disable_remote_exec", BOOL, True, "Disable remote execution over gossip.",

@@ -80,7 +80,7 @@ SERVER = (
     Key(HARMLESS, "raft_logstore", Kind.TABLE, None, "The kind of log store.", note="the log is kept in LMDB"),
     Key(HARMLESS, "raft_boltdb", Kind.TABLE, None, "Settings of Consul's log store.", note="the log is kept in LMDB"),
     Key(HARMLESS, "server_rejoin_age_max", DURATION, 168 * 3600.0, "Maximum downtime after which a server may rejoin.",
-        note="no server is refused after a long absence"),
+        note="no server is refused after a long absence", obsolete=True),
     Key(WORKS, "autopilot.cleanup_dead_servers", BOOL, True, "Remove dead servers.", field="autopilot.cleanup_dead_servers"),
     Key(WORKS, "autopilot.last_contact_threshold", DURATION, 0.2, "Time without contact after which a server is not healthy.",
         field="autopilot.last_contact_threshold_s"),

@@ -36,6 +36,8 @@ TELEMETRY = (
         field="telemetry.disable_hostname"),
     Key(HARMLESS, "telemetry.disable_compat_1.9", BOOL, False, "Disable legacy metric names.", note=OWN_METRICS),
     Key(HARMLESS, "telemetry.disable_per_tenancy_usage_metrics", BOOL, False, "Disable per-tenant usage metrics.", note=OWN_METRICS),
+    Key(HARMLESS, "telemetry.certificate", Kind.TABLE, None, "Monitoring of certificate expiry.",
+        note="the expiry of certificates is always exported and logged"),
     Key(HARMLESS, "telemetry.enable_host_metrics", BOOL, False, "Host metrics.", note=OWN_METRICS),
     Key(HARMLESS, "telemetry.retry_failed_connection", BOOL, True, "Try sinks again.", note=NO_SINK),
     *(Key(HARMLESS, f"telemetry.circonus_{name}", STRING, "", "A hosted sink.", note=NO_SINK, secret=name == "api_token")

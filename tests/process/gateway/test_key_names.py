@@ -1,0 +1,73 @@
+"""Key names that clients resolve to other keys."""
+
+import http.client
+import json
+from contextlib import closing
+
+import grpc
+import pytest
+
+from rostra.v1.keys_pb2 import PutKeyRequest
+from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
+
+from ..harness.deployment import durable_agent
+
+pytestmark = [pytest.mark.process, pytest.mark.ci]
+
+OLD = "app/../old"
+
+
+def send(agent, method, path, body=None):
+    """Sends the path as it is."""
+    with closing(http.client.HTTPConnection(agent.http_address, timeout=60)) as connection:
+        connection.request(method, path, body)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+@pytest.fixture(scope="module")
+def agent(tmp_path_factory):
+    """Validates names, and has one from before that."""
+    agent = durable_agent(tmp_path_factory.mktemp("names"))
+    try:
+        agent.start()
+        assert send(agent, "PUT", f"/v1/kv/{OLD}", "1") == send(agent, "PUT", "/v1/kv/secret/x", "1") == (200, "true")
+        agent.only.wait_for_line(r"a new key has a \.\. segment.*app/\.\./old")
+        agent.kill()
+        agent.commands["agent"].append('-hcl=disable_kv_key_validation = false http_config { block_endpoints = ["/v1/kv/secret"] }')
+        agent.start()
+        yield agent
+    finally:
+        agent.stop()
+
+
+@pytest.mark.parametrize("path", ["app/../db", "../db", "app/..", "app/%2e%2e/db", "app/../db?cas=0", "a/%252E./b", "a/..%3Frecurse"])
+def test_http_refuses_a_new_name(agent, path):
+    status, text = send(agent, "PUT", f"/v1/kv/{path}", "1")
+    assert (status, "disable_kv_key_validation" in text) == (400, True)
+
+
+def test_a_transaction_with_such_a_name_changes_nothing(agent):
+    operations = [{"KV": {"Verb": "set", "Key": key}} for key in ("first", "app/../db")]
+    status, text = send(agent, "PUT", "/v1/txn", json.dumps(operations))
+    assert (status, "app/../db" in text) == (400, True)
+    assert send(agent, "GET", "/v1/kv/first")[0] == 404
+
+
+def test_grpc_refuses_a_new_name(agent):
+    with grpc.insecure_channel(agent.grpc_address) as channel, pytest.raises(grpc.RpcError) as refused:
+        KeyValueServiceStub(channel).PutKey(PutKeyRequest(key=b"app/../db"), timeout=60)
+    assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+
+
+@pytest.mark.parametrize("key", [OLD, "a//b", "a..b", "a/.../b", "..a/b.."])
+def test_existing_and_harmless_names_work(agent, key):
+    assert send(agent, "PUT", f"/v1/kv/{key}", "2") == (200, "true")
+    assert send(agent, "GET", f"/v1/kv/{key}?raw") == (200, "2")
+    assert send(agent, "DELETE", f"/v1/kv/{key}") == (200, "true")
+
+
+@pytest.mark.parametrize("query", ["", "?recurse", "?index=1&wait=1ms"])
+@pytest.mark.parametrize("start", ["", "/", "./", "a/../", "%2F", "%ff/%2e%2e/", "../kv/"])
+def test_each_spelling_of_a_blocked_key_is_blocked(agent, start, query):
+    assert send(agent, "GET", f"/v1/kv/{start}secret/x{query}")[0] == 403

@@ -1,0 +1,102 @@
+"""A real gRPC port that reads requests in turns."""
+
+import asyncio
+from contextlib import AsyncExitStack
+from types import SimpleNamespace
+
+import grpc
+import pytest
+from grpc import aio
+
+from rostra.common.rpc.caller import TOKEN_KEY
+from rostra.common.rpc.doors import Door, PortLimits
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.intake import WINDOW_BYTES
+from rostra.errors import UnknownToken
+from tests.support.ports import free_port
+
+LARGE = bytes(WINDOW_BYTES + 1)
+
+
+class Senders:
+    def __init__(self):
+        self.cached = {}
+        self.asked = asyncio.Event()
+
+    def may_write_keys(self, secret):
+        self.asked.set()
+        return self.cached.get(secret)
+
+    async def look_up(self, secret):
+        if secret not in ("writer", "reader"):
+            raise UnknownToken
+        self.cached[secret] = secret == "writer"
+
+
+@pytest.fixture
+async def port():
+    address, senders, arrived, release = f"127.0.0.1:{free_port()}", Senders(), asyncio.Queue(), asyncio.Event()
+
+    async def hold(request, context):
+        arrived.put_nowait(request)
+        await release.wait()
+        return b"done"
+
+    async def echo(requests, context):
+        yield b"open"
+        async for request in requests:
+            yield request
+
+    methods = {"/t.T/Hold": grpc.unary_unary_rpc_method_handler(hold), "/t.T/Echo": grpc.stream_stream_rpc_method_handler(echo)}
+    door = Door("port", [address], Handlers(methods), {}, limits=PortLimits("grpc", 1.0, senders))
+    async with AsyncExitStack() as stack:
+        await door.start()
+        stack.push_async_callback(door.stop)
+        channel = await stack.enter_async_context(aio.insecure_channel(address))
+
+        def call(request, token=""):
+            return channel.unary_unary("/t.T/Hold")(request, metadata=[(TOKEN_KEY, token)], wait_for_ready=True)
+
+        yield SimpleNamespace(channel=channel, call=call, arrived=arrived, release=release, senders=senders)
+
+
+async def test_a_large_request_delays_only_its_own_caller(port):
+    calls = [port.call(LARGE) for _ in range(3)]
+    await port.arrived.get()
+    for token in ("reader", "writer", "writer", "writer"):
+        calls.append(port.call(LARGE + token.encode(), token))
+        assert (await port.arrived.get()).endswith(token.encode())
+    port.release.set()
+    assert set(await asyncio.gather(*calls)) == {b"done"}
+
+
+async def test_small_requests_run_concurrently(port):
+    calls = [port.call(b"") for _ in range(20)]
+    assert [await port.arrived.get() for _ in calls] == [b""] * 20
+    port.release.set()
+
+
+async def test_a_request_that_never_arrives_loses_its_turn(port):
+    silent = port.channel.stream_unary("/t.T/Hold")(wait_for_ready=True)
+    await port.senders.asked.wait()
+    port.release.set()
+    assert await port.call(b"next") == b"done"
+    assert await silent.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+
+
+async def test_an_idle_stream_gives_up_its_turn_and_stays_open(port):
+    idle = port.channel.stream_stream("/t.T/Echo")(wait_for_ready=True)
+    assert await idle.read() == b"open"
+    port.release.set()
+    assert await port.call(b"next") == b"done"
+    await idle.write(b"late")
+    assert await idle.read() == b"late"
+
+
+async def test_a_cancelled_or_empty_call_gives_up_its_turn(port):
+    cancelled = port.call(LARGE)
+    await port.arrived.get()
+    cancelled.cancel()
+    assert await port.channel.stream_unary("/t.T/Hold")(iter(())).code() is grpc.StatusCode.INVALID_ARGUMENT
+    port.release.set()
+    assert await port.call(b"next") == b"done"
