@@ -13,7 +13,7 @@ from typing import Final
 from fleet_cluster import PORTS, START_S, memory_mb, processor_s
 from fleet_load import Door
 from http_agents import Program
-from targets import ONE_PROCESS, PAIRED, REPLICA, SEPARATE
+from targets import CONTAINERS, ONE_PROCESS, PAIRED, REPLICA, SEPARATE
 
 from tests.support.consul import Agent, is_registered
 from tests.support.waiting import eventually
@@ -22,6 +22,7 @@ COMMANDS: Final = {
     ONE_PROCESS: ["agent"],
     PAIRED: ["gossip", "agent -roles=consensus,catalog", "local", "dns", "gateway"],
     SEPARATE: ["gossip", "consensus", "catalog", "local", "dns", "gateway"],
+    CONTAINERS: ["gossip", "consensus", "catalog", "dns", "gateway"],
     REPLICA: ["agent"],
 }
 """The processes of the server."""
@@ -50,6 +51,9 @@ def running_node(program: Program, layout: str, directory: Path, network: str) -
 
         def start(name: str, host: str, *words: str) -> Agent:
             flags = [f"-node={name}", f"-bind={host}", f"-client={host}", f"-data-dir={directory / name}", "-log-level=warn"]
+            if layout == CONTAINERS and not is_consul:  # the settings of compose-five.yaml: TCP, and no shared directory
+                flags += [f"-data-dir={directory / words[0]}", "-full-gateway", f"-grpc-addr={host}"]
+                flags += [f"-{role}={host}" for role in ("gossip", "consensus", "catalog")]
             command = [*program.command, *words, *flags, "-hcl=disable_update_check = true"]
             process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
             stack.callback(process.kill)

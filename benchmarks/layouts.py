@@ -1,8 +1,9 @@
-"""The requests of the part "process layouts". This version, the last release and Consul get the same ones in turn."""
+"""The requests of the part "process layouts". rostra and Consul get the same ones in turn."""
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import socket
 import statistics
 import time
@@ -14,8 +15,8 @@ import fleet_data as data
 from fleet import CONNECTIONS, turns
 from fleet_load import Dns, Http, Request, Sender, senders, store_all
 from layout_nodes import Node
-from rows import CONSUL, Row
-from targets import CPU_TIME, FOOTPRINT, LATENCY, RATE, RELEASE, layout_row
+from rows import Row
+from targets import CPU_TIME, FOOTPRINT, LATENCY, RATE, layout_row
 
 NODES: Final = 20
 KEYS: Final = 1000
@@ -23,6 +24,8 @@ HOT_SERVICES: Final = 100
 NEW_NAMES: Final = 400
 """In each round."""
 ROUNDS: Final = 11
+COLD_SERVICES: Final = 1000
+FIRST_COLD: Final = HOT_SERVICES + (ROUNDS + 1) * NEW_NAMES
 SETTLE_S: Final = 2.0
 IDLE_S: Final = 30.0
 """An agent reduces its traffic only after some time without requests. So it rests for half of this time before it is measured."""
@@ -35,6 +38,11 @@ class Case(NamedTuple):
     request: Callable[[int], Request]
     size: int
     connections: int = CONNECTIONS
+    writes_per_s: int = 0
+    """The rate of KV writes beside the requests."""
+    new_services: tuple[int, int] | None = None
+    """The first service to store for this case, and how many each round needs."""
+    max_rounds: int = ROUNDS
 
 
 class Sample(NamedTuple):
@@ -71,16 +79,39 @@ def _new_name(number: int) -> Dns:
     return _dns(f"{data.service(HOT_SERVICES + number)}.service", _nodes_of(HOT_SERVICES + number))
 
 
+def _cold_health(reads: int, first: int) -> Case:
+    """Each round has its own services, and reads each of them ``reads`` times."""
+    size = reads * COLD_SERVICES
+
+    def request(number: int) -> Http:
+        name = data.service(first + number // size * COLD_SERVICES + number % COLD_SERVICES)
+        return _http(f"/v1/health/service/{name}?passing", name)
+
+    return Case(f"health, 1,000 new services, {reads} reads each", request, size, new_services=(first, COLD_SERVICES), max_rounds=3)
+
+
+def _write(number: int, first: int = KEYS) -> Http:
+    return _http(f"/v1/kv/{data.key(first + number % KEYS)}", "true", uuid.uuid4().hex.encode())
+
+
 CASES: Final = (
     Case("`/v1/catalog/nodes`", _list_nodes, 1000),
     Case("`/v1/catalog/nodes`, one connection", _list_nodes, 200, connections=1),
+    Case("`/v1/catalog/nodes`, beside 10 writes/s", _list_nodes, 5000, writes_per_s=10),
+    Case("`/v1/catalog/nodes`, beside 200 writes/s", _list_nodes, 3000, writes_per_s=200),
     Case("health", _health, 1000),
     Case("KV read", lambda number: _http(f"/v1/kv/{data.key(number % KEYS)}", data.key(number % KEYS)), 1000),
-    Case("KV write", lambda number: _http(f"/v1/kv/{data.key(number % KEYS)}", "true", b"%48d" % number), 400),
-    Case("KV write, one connection", lambda number: _http(f"/v1/kv/{data.key(number % KEYS)}", "true", b"%48d" % number), 50, 1),
+    Case("KV write", _write, 400),
+    Case("KV write, recently read keys", lambda number: _write(number, 0), 400),
+    Case("KV write, one connection", _write, 50, 1),
     Case("`NAME.node.consul`", lambda number: _dns(f"node-{number % NODES}.node", [number % NODES]), 1000),
     Case("leader status", lambda number: _http("/v1/status/leader", ":8300"), 1000),
-    Case("DNS, new service names", _new_name, NEW_NAMES),  # last, because its services would slow down Consul's node lookups
+    Case("members", lambda number: _http("/v1/agent/members", "server"), 1000),
+    Case("the agent's services", lambda number: _http("/v1/agent/services", "{"), 1000),
+    # These come last, because their services would slow down Consul's node lookups.
+    Case("DNS, new service names", _new_name, NEW_NAMES, new_services=(HOT_SERVICES, NEW_NAMES)),
+    _cold_health(10, FIRST_COLD),
+    _cold_health(3, FIRST_COLD + 4 * COLD_SERVICES),
 )
 
 
@@ -89,6 +120,8 @@ async def fill(node: Node) -> None:
     for operations in (hosts, map(data.set_key, range(KEYS))):
         await store_all(node.door, data.transactions(operations), 4)
     await store_services(node, range(HOT_SERVICES))
+    async with senders(node.door, 1) as (sender,):
+        await sender.ask(_http("/v1/agent/service/register", "", b'{"Name": "own", "Address": "10.0.0.1", "Port": 80}'))
 
 
 async def store_services(node: Node, numbers: range) -> None:
@@ -106,27 +139,38 @@ async def sample(node: Node, case: Case, round_number: int) -> Sample:
             await sender.ask(request)
             latencies_s.append(time.perf_counter() - sent)
 
-    async with senders(node.door, case.connections) as opened:
+    async def write(sender: Sender) -> None:
+        for number in write_numbers:
+            if (await asyncio.wait([reading], timeout=started + number / case.writes_per_s - time.perf_counter()))[0]:
+                return
+            await sender.ask(_write(number))
+
+    write_numbers = itertools.count()
+    async with senders(node.door, case.connections) as opened, senders(node.door, CONNECTIONS if case.writes_per_s else 0) as writers:
         await asyncio.gather(*(sender.ask(_http("/v1/status/leader", ":8300")) for sender in opened))  # each connection is accepted
         started, before_s = time.perf_counter(), node.cpu_s()
-        await asyncio.gather(*map(send, opened))
+        reading, writing = asyncio.gather(*map(send, opened)), asyncio.gather(*map(write, writers))
+        await reading
         elapsed_s, cpu_s = time.perf_counter() - started, node.cpu_s() - before_s
+        await writing
     return Sample(case.size / elapsed_s, cpu_s / case.size * 1e6, statistics.quantiles(latencies_s, n=100, method="inclusive")[-1] * 1e3)
 
 
 async def compare(layout: str, case: Case, nodes: Sequence[Node], rounds: int) -> list[Row]:
-    """``nodes`` run this version, the last release and Consul. The first round is a warm-up."""
-    if case.request is _new_name:
-        await asyncio.gather(*(store_services(node, range(HOT_SERVICES, HOT_SERVICES + (rounds + 1) * case.size)) for node in nodes))
+    """``nodes`` run rostra and Consul. The first round is a warm-up."""
+    rounds = min(rounds, case.max_rounds)
+    if case.new_services:
+        first, count = case.new_services
+        await asyncio.gather(*(store_services(node, range(first, first + (rounds + 1) * count)) for node in nodes))
         await asyncio.sleep(SETTLE_S)
     samples: list[list[Sample]] = [[] for _ in nodes]
     for number, which in turns(len(nodes), rounds + 1):
         samples[which].append(await sample(nodes[which], case, number))
     rates, cpu_us, p99_ms = ([[each[field] for each in own[1:]] for own in samples] for field in range(len(Sample._fields)))
     return [
-        *_rows(layout, case.name, RATE, "requests/s", rates),
-        *_rows(layout, case.name, CPU_TIME, "µs", cpu_us),
-        *_rows(layout, case.name, LATENCY, "ms", p99_ms),
+        _row(layout, case.name, RATE, "requests/s", rates),
+        _row(layout, case.name, CPU_TIME, "µs", cpu_us),
+        _row(layout, case.name, LATENCY, "ms", p99_ms),
     ]
 
 
@@ -137,12 +181,9 @@ async def at_rest(layout: str, nodes: Sequence[Node], seconds: float) -> list[Ro
     await asyncio.sleep(seconds)
     cpu_ms = [[(node.cpu_s() - used_s) / seconds * 1e3] for node, used_s in zip(nodes, before_s, strict=True)]
     memory_mb = [[node.memory_mb()] for node in nodes]
-    return [*_rows(layout, "CPU time", FOOTPRINT, "ms/s", cpu_ms), *_rows(layout, "anonymous memory", FOOTPRINT, "MB", memory_mb)]
+    return [_row(layout, "CPU time", FOOTPRINT, "ms/s", cpu_ms), _row(layout, "anonymous memory", FOOTPRINT, "MB", memory_mb)]
 
 
-def _rows(layout: str, name: str, measure: str, unit: str, samples: Sequence[Sequence[float]]) -> list[Row]:
-    ours, *others = samples
-    return [
-        Row(name=layout_row(layout, name, measure, peer), unit=unit, ours=ours, peers=theirs, peer=peer, more_is_better=measure == RATE)
-        for peer, theirs in zip((RELEASE, CONSUL), others, strict=True)
-    ]
+def _row(layout: str, name: str, measure: str, unit: str, samples: Sequence[Sequence[float]]) -> Row:
+    ours, peers = samples
+    return Row(name=layout_row(layout, name, measure), unit=unit, ours=ours, peers=peers, more_is_better=measure == RATE)

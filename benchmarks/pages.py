@@ -13,6 +13,7 @@ import msgspec
 import plots
 from rows import CONSUL, Row
 from targets import (
+    CONTAINERS,
     CPU_TIME,
     ETCD,
     FOOTPRINT,
@@ -26,7 +27,6 @@ from targets import (
     OPEN,
     PAIRED,
     RATE,
-    RELEASE,
     REPLICA,
     SEPARATE,
     TARGETS,
@@ -139,7 +139,7 @@ def results(report: Report) -> str:
         baselines = {row.peer for row in part.rows if row.peers}
         baseline = next(iter(baselines)) if len(baselines) == 1 else "Baseline"
         heads = ["Benchmark", "rostra", baseline, "Ratio", "Samples", "Target", "Met", *(["Longest stall"] if name == LARGE else [])]
-        lines = [cells(row, name_baseline=len(baselines) > 1) for row in part.rows if name != LAYOUTS or row.wanted]
+        lines = [cells(row, name_baseline=len(baselines) > 1) for row in part.rows if name != LAYOUTS]
         lines += [[target, MISSING] for target in _targets(name) if part.find(target) is None]
         texts.append(f"## {_heading(name)}\n")
         texts += [f"**Failed: {what}** ({error}).\n" for what, error in part.problems.items()]
@@ -150,8 +150,8 @@ def results(report: Report) -> str:
 
 def _layout_tables(part: Part) -> list[str]:
     """Returns one table for each measure, with a column for each layout."""
-    layouts = (ONE_PROCESS, PAIRED, SEPARATE, REPLICA)
-    texts = [f"Each cell shows the median, followed by its ratios to Consul and to {RELEASE} in the same layout.\n"]
+    layouts = (ONE_PROCESS, PAIRED, SEPARATE, CONTAINERS, REPLICA)
+    texts = ["Each cell shows the median, followed by its ratio to Consul.\n"]
     for measure in (RATE, CPU_TIME, LATENCY, FOOTPRINT):
         names = dict.fromkeys(row.name.split(": ")[1] for row in part.rows if row.name.endswith(f": {measure} vs. {CONSUL}"))
         lines = [[name, *(_layout_cell(part, layout, name, measure) for layout in layouts)] for name in names]
@@ -160,10 +160,10 @@ def _layout_tables(part: Part) -> list[str]:
 
 
 def _layout_cell(part: Part, layout: str, name: str, measure: str) -> str:
-    consul, release = (part.find(layout_row(layout, name, measure, peer)) for peer in (CONSUL, RELEASE))
-    if consul is None or release is None:
+    consul = part.find(layout_row(layout, name, measure))
+    if consul is None:
         return MISSING
-    return f"{_figure([consul.value], consul.unit)} ({_median_ratio(consul)}; {_median_ratio(release)})"
+    return f"{_figure([consul.value], consul.unit)} ({_median_ratio(consul)})"
 
 
 def _separate_cost(part: Part) -> list[str]:

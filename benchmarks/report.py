@@ -49,7 +49,7 @@ from http_agents import Program, programs
 from large import Large
 from layout_nodes import COMMANDS, running_node
 from rows import CONSUL, Row, cost_row
-from targets import ETCD, GRPC, GUARDED, LARGE, LAYOUTS, LONGEST_TURN, OPEN, RELEASE_COMMIT, TARGETS
+from targets import ETCD, GRPC, GUARDED, LARGE, LAYOUTS, LONGEST_TURN, OPEN, TARGETS
 
 ROOT: Final = Path(__file__).parents[1]
 ROW_S: Final = 180.0
@@ -107,15 +107,11 @@ class Run:
             special.get(self.name, self._measure_fleets)(chosen, folder, stack)
 
     def _measure_layouts(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
-        """``-only`` selects layouts. A trial run without installation compares this version with itself."""
-        ours, consul = chosen
-        release = Program("release", ours.command if self.options.editable else [str(install_release(folder))], ours.hosts - 10)
+        """``-only`` selects layouts."""
         rounds, idle_s = (1, 1.0) if self.options.tiny else (layouts.ROUNDS, layouts.IDLE_S)
         for number, layout in enumerate(filter(partial(re.search, self.options.only), COMMANDS)):
             with self.attempt(layout), ExitStack() as running, ThreadPoolExecutor() as pool:
-                starts = [
-                    running_node(each, layout, folder / f"{each.name}{number}", self.options.network) for each in (ours, release, consul)
-                ]
+                starts = [running_node(each, layout, folder / f"{each.name}{number}", self.options.network) for each in chosen]
                 nodes = list(pool.map(running.enter_context, starts))
                 rows = _run(layouts.at_rest, layout, nodes, idle_s)
                 for node in nodes:
@@ -263,26 +259,17 @@ async def _for_each(step: Callable[[fleet.Side], Coroutine[Any, Any, None]], sid
     await asyncio.gather(*map(step, sides))
 
 
-def install(folder: Path, source: Path = ROOT) -> Path:
+def install(folder: Path) -> Path:
     """Installs the wheel with its requirements and their bytecode, for this Python, and returns the command.
 
     An editable install starts more slowly: it searches three folders for each module, and runs the ``.pth`` files of the tools.
     """
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
     pip = [sys.executable, "-m", "pip", "--python", str(folder / "bin/python")]
-    done = subprocess.run([*pip, "install", "--quiet", "--compile", str(source)], capture_output=True, text=True, check=False)
+    done = subprocess.run([*pip, "install", "--quiet", "--compile", str(ROOT)], capture_output=True, text=True, check=False)
     if done.returncode:
         raise SystemExit(f"{done.stderr}pip could not install rostra. It needs a package index, and must have version 22.3 or later.")
     return folder / "bin/rostra"
-
-
-def install_release(folder: Path) -> Path:
-    """Installs the last release from the Git history, and returns its command."""
-    source = folder / "source"
-    source.mkdir(parents=True)
-    archive = subprocess.run(["git", "-C", ROOT, "archive", RELEASE_COMMIT], stdout=subprocess.PIPE, check=True).stdout
-    subprocess.run(["tar", "-x", "-C", source], input=archive, check=True)
-    return install(folder / "environment", source)
 
 
 def write(report: pages.Report, folder: Path) -> None:

@@ -16,18 +16,17 @@ LONGEST_TURN: Final = "longest event loop stall"
 ONE_PROCESS: Final = "one process"
 PAIRED: Final = "consensus and catalog together"
 SEPARATE: Final = "separate processes"
+CONTAINERS: Final = "five containers"
 REPLICA: Final = "replica"
 RATE: Final = "throughput"
 CPU_TIME: Final = "CPU time per request"
 LATENCY: Final = "p99 latency"
 FOOTPRINT: Final = "idle"
-RELEASE: Final = "rostra 0.7.0"
-RELEASE_COMMIT: Final = "1485177f"
 
 
-def layout_row(layout: str, name: str, measure: str = RATE, peer: str = "Consul") -> str:
+def layout_row(layout: str, name: str, measure: str = RATE) -> str:
     """Returns the name of a row in the part ``LAYOUTS``."""
-    return f"{layout}: {name}: {measure} vs. {peer}"
+    return f"{layout}: {name}: {measure} vs. Consul"
 
 
 _ALWAYS: Final = {
@@ -78,16 +77,7 @@ TARGETS: Final[Mapping[str, Mapping[str, float]]] = {
         "`UpdateTtl`, new status, via client": 1.5,
         "`RegisterService`, via client": 1.3,
     },
-    LAYOUTS: {
-        layout_row(SEPARATE, "`/v1/catalog/nodes`", CPU_TIME, RELEASE): 0.75,
-        layout_row(SEPARATE, "health", CPU_TIME, RELEASE): 0.8,
-        layout_row(SEPARATE, "KV write", CPU_TIME, RELEASE): 0.55,
-        layout_row(SEPARATE, "CPU time", FOOTPRINT, RELEASE): 0.5,
-        layout_row(SEPARATE, "`/v1/catalog/nodes`"): 0.75,
-        layout_row(PAIRED, "`/v1/catalog/nodes`"): 1.0,
-        layout_row(ONE_PROCESS, "DNS, new service names"): 1.0,
-        layout_row(ONE_PROCESS, "leader status"): 0.8,
-    },
+    LAYOUTS: {},
     ETCD: {},
     LARGE: {
         "restore: CPU time": 1.3,

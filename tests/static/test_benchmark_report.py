@@ -130,7 +130,7 @@ def test_a_row_that_fails_is_named_and_the_others_are_saved(benchmarks: Any, fou
     assert run.failures() == [name]
     assert benchmarks.pages.read(tmp_path) == found
     page = (tmp_path / "docs/benchmarks/README.md").read_text()
-    assert "66 of 81 targets are met, and 10 were not measured." in page
+    assert "58 of 73 targets are met, and 10 were not measured." in page
     assert f"**Failed: {name}** (TimeoutError)." in page
     assert f"| {name} | not measured |" in page
     assert "| DNS, 3,000 services, cold | 8,000 requests/s | 4,000 requests/s | 2 | 1 | ≥ 1 | yes |" in page
@@ -388,8 +388,7 @@ def test_leftover_work_is_not_mistaken_for_idle_usage(benchmarks, monkeypatch):
     assert asyncio.run(load.Meter.calibrate(None)).idle_share == 0.02
 
 
-def test_a_layout_shows_its_ratios_to_consul_and_to_the_last_release(benchmarks, found):
+def test_a_layout_shows_its_ratio_to_consul(benchmarks, found):
     targets, layouts = benchmarks.targets, benchmarks.report.layouts
-    for row in layouts._rows(targets.SEPARATE, "health", targets.LATENCY, "ms", [[2], [4], [1]]):
-        found[targets.LAYOUTS].add(row)
-    assert "| health | not measured | not measured | 2 ms (**2**; 0.5) | not measured |" in benchmarks.pages.results(found)
+    found[targets.LAYOUTS].add(layouts._row(targets.SEPARATE, "health", targets.LATENCY, "ms", [[2], [1]]))
+    assert "| health | not measured | not measured | 2 ms (**2**) | not measured |" in benchmarks.pages.results(found)

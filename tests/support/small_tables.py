@@ -30,6 +30,7 @@ TABLES = {
     "gateway.reads.view_warmup": ("MAX_LISTS",),
     "gateway.server.at_once": ("MAX_NAMES",),
     "gateway.server.memo": ("MAX_HEADS",),
+    "gateway.server.plain_reads": ("MAX_VIEWED_KEYS",),
     "gateway.server.router": ("MAX_PREPARED",),
     "views.callers": ("MAX_TOKENS",),
     "gateway.grpc_port.key_feed": ("MAX_VERDICTS",),

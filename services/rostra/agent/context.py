@@ -18,6 +18,7 @@ from rostra.agent.reloading import Reloader
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.vitals import Measure
 from rostra.agent.wiring import Wiring
+from rostra.common.hints import Hint, HintReader
 from rostra.common.listening import OWN_PORTS, Ownership, Ports
 from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
 from rostra.common.model.identity import Identity
@@ -72,6 +73,16 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
         """Returns the object that opens a service's ports for clients."""
         return self.folder.ports(role) if self.folder is not None else OWN_PORTS
 
+    def own_hint(self, role: str) -> Hint:
+        """Creates the hint of a service in this process. It is shared unless the gateway runs here too."""
+        return Hint(role, None if self.wiring.is_here("gateway") else self.path)
+
+    def hint_of(self, role: str) -> HintReader | None:
+        """Creates a reader for the hint of a service, if that may run in another process with this data directory."""
+        if self.path is None or self.wiring.is_here(role) or (role == "consensus" and not self.identity.server):
+            return None
+        return HintReader(role, self.path)
+
     def gossip(self) -> GossipClient:
         return GossipClient(self.wiring.channel("gossip"))
 
@@ -115,6 +126,8 @@ class Service(Component, Generic[R_co], frozen=True, kw_only=True):
     """A component that runs a service. ``role`` is the part that implements it."""
 
     role: R_co
+    hint: Hint | None = None
+    """Counts its changes, for a gateway in this process."""
 
 
 def combine(*components: Component | None) -> Component:

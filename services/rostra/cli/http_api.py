@@ -93,7 +93,7 @@ class Api:
         self._headers = self._settings.headers(token)
         self._token_source = f"-{source.replace('_', '-')}" if source in _FLAGS else source
         self._prints_lists = prints_lists
-        self._has_hinted = False
+        self._read_hinted = False
         self._scope: dict[str, str] = {"dc": given["datacenter"]} if given.get("datacenter") else {}
         if given.get("stale"):
             self._scope["stale"] = ""
@@ -199,8 +199,8 @@ class Api:
         return answer
 
     def _hint_if_filtered(self, headers: Mapping[str, str]) -> None:
-        if not self._has_hinted and headers.get(FILTERED_HEADER) == "true":
-            self._has_hinted = True
+        if not self._read_hinted and headers.get(FILTERED_HEADER) == "true":
+            self._read_hinted = True
             complain(_hint(self._token_source))
 
     def _connect(self, timeout_s: float | None) -> http_wire.Connection:

@@ -10,7 +10,7 @@ import random
 import socket
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
@@ -135,6 +135,7 @@ class Pool:
         self._unheard: dict[str, str] = {}
         """The members of the last run that this run has not heard of: host:port by name."""
         self._running: tuple[Core, Driver] | None = None
+        self.on_member_change: Callable[[], None] = lambda: None
         self._changes: Feed[MemberChange] = Feed()
         self._user_events: Feed[UserEvent] = Feed()
         self._exchanges: dict[int, asyncio.Future[str]] = {}
@@ -172,6 +173,8 @@ class Pool:
         faults = NetworkFaults(self.config.pool, core.config.address)
         driver.on_tick = lambda now: faults.look(now, is_udp_blocked=core.is_udp_blocked)
         self._running = core, driver
+        core.serf.members.on_change = self.on_member_change
+        self.on_member_change()
         self._name_lost = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.TaskGroup() as tasks:

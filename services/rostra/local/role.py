@@ -83,6 +83,7 @@ class LocalRole:
         self._has_left = has_left
         self._settings = settings
         state = LocalState(node, own=own, output_max_size=settings.check_output_max_size, discard_output=settings.discard_check_output)
+        self.state = state
         self._writes = LateWrites()
         later = self._writes.schedule
         self._driver = LocalDriver(

@@ -158,6 +158,7 @@ class Callers:
         """Why every token of the catalog is refused; empty if they are not."""
         self.changes = 0
         """Grows whenever rights begin or end."""
+        self.on_rights_end: Callable[[], None] = lambda: None
         self._tokens = tokens
         tokens.on_change = self._forget
         tokens.on_removal = self._forget_grants
@@ -234,6 +235,7 @@ class Callers:
         """Ends the rights of all tokens of the catalog. They are looked up again when the token is used again."""
         ended = [self._remove(secret) for secret in tuple(self._known)]
         self._tokens.forget()
+        self.on_rights_end()
         for rights in ended:  # last, so that no listener finds any of them
             rights.end()
 
@@ -358,6 +360,7 @@ class Callers:
             grants.forget_token(secret)
 
     def _remove(self, secret: str) -> Rights:
+        self.on_rights_end()
         rights = self._known.pop(secret)
         self.changes += 1
         if (timer := self._expiries.pop(secret, None)) is not None:

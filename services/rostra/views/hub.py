@@ -13,7 +13,7 @@ no catalog: it looks for one until cancelled. Call all methods from the event lo
 - ``ask`` is such a question without a task. It carries its consistency, so it needs no barrier. The first answer about a name is not a
   view yet (``rostra.views.answer``).
 - ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that answer many
-  default reads in one callback. ``barrier_at_once`` is the short way if the leader is in this process.
+  default reads in one callback. ``barrier_at_once`` is the short way if the leader is on this host.
 - ``wait`` calls ``changed`` at first and after each change of the views. It uses no barrier. A blocking query that times out gets fresh
   data from ``read``.
 - ``write`` returns when the views of this process show the write, or a second after it was applied.
@@ -38,6 +38,7 @@ from msgspec.structs import replace
 from rostra.common.access.caller import unrestricted
 from rostra.common.access.levels import Resource
 from rostra.common.access.modes import AccessMode
+from rostra.common.hints import HintReader
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.identity import Identity
@@ -263,6 +264,13 @@ class Hub:
 
     def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
         return self._watch_driver.barrier(consistency)
+
+    def use_hint(self, hint: HintReader | None) -> None:
+        """Reuses barriers while the read index of consensus on this host stands still."""
+        self._watch_driver.hint = hint
+
+    def read_hint(self) -> object:
+        return self._watch_driver.read_hint()
 
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
         return self._watch_driver.barrier_at_once(consistency, requests)

@@ -6,6 +6,7 @@ from typing import Final
 
 from prometheus_client import Counter, Gauge
 
+from rostra.common.hints import SAVED_READS
 from rostra.common.rpc.rates import exceeded
 from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 from rostra.errors import Busy, Timeout, Unavailable
@@ -41,15 +42,17 @@ class BarrierTally:
     """Counts the barriers of one consistency, and the reads that they served. Every read updates the counts, so they are plain numbers;
     ``show`` adds them to the metrics from time to time."""
 
-    __slots__ = ("_consistency", "barriers", "reads")
+    __slots__ = ("_consistency", "barriers", "reads", "saved_reads")
 
     def __init__(self, consistency: str) -> None:
         self._consistency: Final = consistency
         self.barriers = 0
         self.reads = 0
+        self.saved_reads = 0
 
     def show(self) -> None:
         """Adds the counts since the last call to the metrics."""
         BARRIERS.labels(self._consistency).inc(self.barriers)
         BARRIER_READS.labels(self._consistency).inc(self.reads)
-        self.barriers = self.reads = 0
+        SAVED_READS.labels("barrier").inc(self.saved_reads)
+        self.barriers = self.reads = self.saved_reads = 0

@@ -18,6 +18,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from rostra.common.hints import HintReader, Mark
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.history import Relation
 from rostra.common.model.servers import Datacenter
@@ -124,6 +125,11 @@ class WatchDriver:
         self._expiry: asyncio.TimerHandle | None = None
         self._coming: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
         self._stopped = False
+        self.hint: HintReader | None = None
+        self._sent_mark: Mark | None = None
+        """The read index of consensus before the last default barrier was sent."""
+        self._reusable: tuple[Mark, Barrier] | None = None
+        """The last default barrier that was reached. It serves every read while the index is the same."""
 
     @cached_property
     def _loop(self) -> asyncio.AbstractEventLoop:
@@ -182,7 +188,15 @@ class WatchDriver:
             metrics.count_request()
             self._count(consistency, requests)
             self._fresh(barrier.index)
+        elif consistency is Consistency.DEFAULT and self._reusable is not None and self._reusable[0] == self.read_hint():
+            barrier = self._reusable[1]
+            self._tallies[consistency].saved_reads += requests
+            self._fresh(barrier.index)
         return barrier
+
+    def read_hint(self) -> Mark | None:
+        """Returns the read index that consensus publishes on this host."""
+        return None if self.hint is None else self.hint.mark(self.subscriptions.cluster_id)
 
     @property
     def answers_fresh(self) -> bool:
@@ -356,6 +370,7 @@ class WatchDriver:
 
     def _close(self) -> None:
         self._stream, self._loading = None, None
+        self._sent_mark = self._reusable = None
         self._receipts.clear()
         self._progress.clear()
         self.applied.restart(0)  # the next writes may get their indexes from another log
@@ -387,6 +402,8 @@ class WatchDriver:
             if may_follow and (closed := self.barriers.take(self._loop.time())):
                 barrier, served = closed
                 self._count(barrier.consistency, served)
+                if barrier.consistency is Consistency.DEFAULT:
+                    self._sent_mark = self.read_hint()
                 if not self.tokens.renewing and (index := stream.reach(barrier.consistency)):
                     self._answered(BarrierAnswer(barrier.number, index, None))
                 else:
@@ -525,6 +542,8 @@ class WatchDriver:
         self._fresh(answer.index)
         if reached is not None:
             barrier, futures = reached
+            if barrier.consistency is Consistency.DEFAULT:
+                self._reusable = None if self._sent_mark is None else (self._sent_mark, barrier)
             self._returning.answered(waiting - self.barriers.depth)
             self.driver.causes.clear()
             self._loading = None

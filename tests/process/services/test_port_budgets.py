@@ -64,8 +64,7 @@ def bounded_memory(node):
     before = megabytes("VmRSS")
     yield
     growth = [peak - start for peak, start in zip(megabytes("VmHWM"), before, strict=True)]
-    print("GROWTH", growth)
-    assert max(growth) < MAX_GROWTH_MB
+    assert max(growth) < MAX_GROWTH_MB, growth
 
 
 def burst(port, calls, path=PUT, *, connections=8, token=""):

@@ -21,7 +21,7 @@ async def test_only_a_scraper_that_stops_reading_is_disconnected(keeps_reading):
     port = LargeMetrics("127.0.0.1:0", (), Mock(), None, may_share=False)
     await port.start()
     try:
-        async with slow_client(f"127.0.0.1:{port._server.sockets[0].getsockname()[1]}") as client:
+        async with slow_client(f"127.0.0.1:{port._listeners[0]._listener.getsockname()[1]}") as client:
             client.socket.sendall(b"GET /metrics HTTP/1.1\r\n\r\n")
             await client.read_step()
             for _ in range(10):

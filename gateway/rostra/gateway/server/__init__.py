@@ -9,6 +9,7 @@
 ``router``       finds the route of a request and runs it; ``unserved`` has Consul's endpoints that rostra does not have
 ``plain_reads``  small reads, which the catalog selects: keys, and the first reads of a service or node
 ``view_reads``   repeated and blocking reads, which the views answer without a task
+``last_responses`` the members, services and leader, while they do not change
 ``reply``        sends an answer, whole or as a stream
 ``door``         state that all connections share
 ``clients``      the limits on the connections of one address

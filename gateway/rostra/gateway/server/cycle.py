@@ -17,12 +17,14 @@ from msgspec.structs import replace
 from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept
 from rostra.gateway.api.base.route import Route
-from rostra.gateway.http.answer import Answer, StreamedAnswer
+from rostra.gateway.http.answer import KEEPS, Answer, StreamedAnswer
+from rostra.gateway.http.compression import accepts_gzip, compressed
 from rostra.gateway.reads.plain import Form, KeyForm, form_of
 from rostra.gateway.reads.read import Read
 from rostra.gateway.server.reply import ClientGone, Reply
 from rostra.gateway.server.request_log import StartedRequest
-from rostra.gateway.server.view_reads import ViewRead
+from rostra.gateway.server.router import response_key
+from rostra.gateway.server.view_reads import KeyViewRead, ViewRead
 from rostra.views.callers import Rights
 
 STREAM_BUFFER_BYTES: Final = 256 * 1024
@@ -102,10 +104,31 @@ class Cycle(Reply):
             )
             if ready is not None:
                 self.send(ready)
+            elif route is not None and route.version is not None and (version := route.version()) is not None:
+                self._answer_unchanged(route, version)
             elif route is None or route.read is None or not self._begin_without_task(route):
                 self.answer_in_task()
         except Exception as error:
             self.fail(error)
+
+    def _answer_unchanged(self, route: Route, version: object) -> None:
+        """Sends the last response, if neither its source nor the token's rights have changed."""
+        door = self.door
+        request = door.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
+        if request is None or self.connection is not KEEPS or (key := response_key(self.head, request.secret)) is None:
+            self.answer_in_task()
+        elif response := door.last_responses.find(key, (version, request.rights)):
+            door.at_end_of_turn(partial(self.write, response))
+        else:
+            self.send_later(partial(self._answer_and_keep, key, (version, request.rights)))
+
+    async def _answer_and_keep(self, key: object, version: object) -> Answer | StreamedAnswer:
+        answer = await self._answer(may_block=False)
+        if isinstance(answer, Answer) and answer.status == 200:
+            if accepts_gzip(self.head.headers.get("accept-encoding", "")):
+                answer = await compressed(answer)
+            self.door.last_responses.keep(key, version, answer)
+        return answer
 
     def _begin_without_task(self, route: Route) -> bool:
         door = self.door
@@ -134,7 +157,17 @@ class Cycle(Reply):
         if not isinstance(form, KeyForm) and (read := self.door.router.known_read(head, rights)) is not None and read.results.index:
             self._read_views(read, rights)
             return True
+        is_repeated = isinstance(form, KeyForm) and self.door.plain_reads.is_repeated(head, form)
+        if is_repeated and (read := self.door.router.key_read(head, secret, rights)) is not None:
+            self.way = "view"
+            ask = partial(self._read_key_plainly, form, secret, rights)
+            self.door.batches[form.consistency].join(KeyViewRead(self, read, rights, ask, _may_block=False))
+            return True
         return self._read_plainly(form, secret, rights)
+
+    def _read_key_plainly(self, form: Form, secret: str, rights: Rights, *, may_block: bool = False) -> None:
+        if not (rights.is_current and self._read_plainly(form, secret, rights)):
+            self.answer_in_task(may_block=may_block)
 
     def _read_views(self, read: Read, rights: Rights) -> None:
         self.way = "view"

@@ -22,6 +22,7 @@ from rostra.gateway.reads.reads import Reads
 from rostra.gateway.server.at_once import AtOnce
 from rostra.gateway.server.clients import Clients, Use
 from rostra.gateway.server.guard import Guard
+from rostra.gateway.server.last_responses import LastResponses
 from rostra.gateway.server.memo import Memo
 from rostra.gateway.server.plain_reads import PlainReads
 from rostra.gateway.server.request_log import RequestLog
@@ -80,6 +81,7 @@ class Door:
         self.rules = Rules(settings)
         self.router = Router(table, reads, self.rules, self.guard, settings, self.rates.writes)
         self.date = Date()
+        self.last_responses = LastResponses(self.date, self.rules.headers)
         self.batches = {each: Batch(reads.reader, self.cached_response, each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
         self.plain_reads = PlainReads(reads, keys, near, self.spawn)
         self.parking = Parking(reads, self.spawn)
@@ -152,6 +154,7 @@ class Door:
         """Empties the tables that hold secrets and rights of tokens, which may be deleted by now. So each read that is still in use asks
         for its result set again."""
         self.memo.clear()
+        self.last_responses.clear()
         self.router.forget()
         self.reads.results.forget_unused()
 
@@ -178,6 +181,7 @@ class Door:
 
     def _count(self) -> None:
         metrics.BLOCKED.set(self.reads.query_slots.taken)
+        self.last_responses.report()
         self.traffic.report(sum(self.answered.values()))
         for way, counter in metrics.WAYS.items():
             counter.inc(self.answered[way])

@@ -43,6 +43,9 @@ MAX_KEYS: Final = 1024
 """Keys in one call."""
 MAX_KEY_BYTES: Final = 512 * 1024
 """Bytes of all keys and tokens in one call."""
+MAX_VIEWED_KEYS: Final = 2048
+VIEWED_BYTES: Final = 2048
+"""A larger key with its value gets no view."""
 
 
 class Asker(Protocol):
@@ -87,6 +90,7 @@ class PlainReads:
         self._spawn = spawn
         self._filling: dict[_Line, _Batch] = {}
         """The next batch of each line that has a call in progress."""
+        self._reads_of: dict[object, int] = {}
 
     def begin(self, cycle: Asker, form: Form, secret: str, rights: Rights) -> bool:
         """Answers a request, now or later. Returns False, and does nothing, if it needs a view or a task. Raises ``PermissionDenied``."""
@@ -152,6 +156,20 @@ class PlainReads:
 
     # Keys
 
+    def is_repeated(self, head: Head, form: KeyForm) -> bool:
+        """Whether to read a key from a view. As for a service, its third read does, but only while a barrier needs no message."""
+        if not self._reads_of or form.is_list or form.consistency is not Consistency.DEFAULT:
+            return False
+        return self._reads_of.get(plain_key(head.raw_path), 0) >= 2 and self._reader.read_hint() is not None
+
+    def _count_reads(self, keys: Sequence[object], found: FoundKeys) -> None:
+        if len(self._reads_of) >= MAX_VIEWED_KEYS:
+            self._reads_of.clear()
+        for key, result in zip(keys, found.keys, strict=False):
+            reads = self._reads_of.pop(key, 0)
+            if result and result.record and len(result.record.key) + len(result.record.value) <= VIEWED_BYTES:
+                self._reads_of[key] = reads + 1
+
     def keys_now(self, form: KeyForm, name: bytes, secret: str) -> Answer | None:
         """The answer, if the catalog of this process can give it within the call."""
         near = self._near
@@ -196,6 +214,8 @@ class PlainReads:
                 TRACES.set([asked.cycle.trace for each in questions for asked in batch[each] if asked.cycle.trace][:MAX_KEYS])
                 with acting_for(tokens[0]):
                     found = await self._keys.find(wanted, line[0], tokens)
+                if self._reader.read_hint():
+                    self._count_reads(wanted, found)
                 await _answer(batch, questions, found)
                 await asyncio.sleep(0)  # pipelined requests join at once, and would hold the loop
         except Exception as error:

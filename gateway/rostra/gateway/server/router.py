@@ -68,6 +68,7 @@ class Router:
     def __init__(self, table: Table, reads: Reads, rules: Rules, guard: Guard, settings: GatewaySettings, writes: WriteQueue) -> None:
         self.prepared: dict[tuple[object, ...], Read] = {}
         self.forms: dict[tuple[object, ...], Form] = {}
+        self._key_reads: dict[tuple[object, ...], Read | None] = {}
         self._targets: dict[bytes, Head] = {}
         """The heads of targets without a name or a query. There is at most one for each route."""
         self._table = table
@@ -119,6 +120,15 @@ class Router:
         """The read that an earlier request for this URL has prepared."""
         return self.prepared.get(_place(head, rights))
 
+    def key_read(self, head: Head, secret: str, rights: Rights) -> Read | None:
+        """The read of one key from its view. Raises ``PermissionDenied``."""
+        place = _place(head, rights)
+        if place not in self._key_reads and head.route is not None and head.route.read_view is not None:
+            if len(self._key_reads) >= MAX_PREPARED:
+                self._key_reads.clear()
+            self._key_reads[place] = head.route.read_view(head.request(b"", "").acting(secret, rights))
+        return self._key_reads.get(place)
+
     def prepare(self, head: Head, request: Request) -> Read | KeyForm | None:
         """The read of an admitted request; None if it needs the handler of its route. Equal requests share it, if they have the same
         rights, or see the same and the route permits it. Notes its form for requests with other names."""
@@ -142,6 +152,7 @@ class Router:
         """Drops what earlier requests have prepared."""
         self.prepared.clear()
         self.forms.clear()
+        self._key_reads.clear()
 
     def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Awaitable[Answer | StreamedAnswer]:
         """The answer of the route to an admitted request. Raises ``RostraError``."""
@@ -204,6 +215,13 @@ def _varying(headers: Mapping[str, str]) -> tuple[str | None, ...]:
 def _place(head: Head, rights: Rights) -> tuple[bytes, object, tuple[str | None, ...]]:
     kind = head.route and head.route.read_shared_by
     return head.url, (kind and rights.visible.get(kind)) or rights, _varying(head.headers)
+
+
+def response_key(head: Head, secret: str) -> object:
+    """Identifies the requests that can share a last response. None if this one is too long, or may concern another datacenter."""
+    varying = _varying(head.headers)
+    size = len(head.url) + len(secret) + sum(map(len, filter(None, varying)))
+    return None if head.parameters is None or "dc" in head.parameters or size > MAX_PREPARED_BYTES else (head.url, secret, varying)
 
 
 def is_redirected(raw_path: bytes) -> bool:

@@ -176,3 +176,19 @@ class ViewRead(Struct, eq=False):
             reply.write(encoded)
         else:
             reply.send(door.reads.render(read, reading))
+
+
+class KeyViewRead(ViewRead, eq=False):
+    """A repeated read of one key. Unless its view is fresh and has the key, ``_answer_in_task`` asks the catalog as usual."""
+
+    def write(self, encoded: bytes) -> None:
+        if encoded.startswith(b"HTTP/1.1 200"):
+            self._reply.write(encoded)
+        else:
+            self._answer_in_task()
+
+    def answer_from_views(self, barrier: Barrier | None) -> None:
+        self._answer_in_task()
+
+    def fail(self, error: Exception) -> None:
+        self._reply.fail(error)

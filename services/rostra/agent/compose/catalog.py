@@ -45,6 +45,8 @@ def build(process: ProcessContext, members: GossipClient, consensus: Consensus |
     role = CatalogRole(process.identity, log, members, _settings(process), process.wiring.connect_elsewhere)
     process.reloader.register(_agentless_settings, apply=partial(setattr, role.agentless, "settings"))
     process.reloader.register(_value_bytes)  # needs no callback, because each write reads the current value
+    if (hint := process.hint_of("consensus")) is not None:
+        role.reads.read_hint = lambda: hint.mark(role.driver.cluster_id)
     handlers = Handlers()
     role.add_servicers(handlers)
     parts: tuple[Role, ...] = (role,)

@@ -46,7 +46,8 @@ def compose(process: ProcessContext) -> Composition:
     readiness = readiness_of(gossip, consensus, catalog, local, dns)
     gateway = watches = None
     if views and runs("gateway"):
-        gateway = builders.gateway.build(process, views, control, consensus, catalog, replica, backends.handlers, readiness)
+        hints = {each.role.name: each.hint for each in (gossip, local) if each}
+        gateway = builders.gateway.build(process, views, control, consensus, catalog, replica, backends.handlers, readiness, hints)
     if views and runs("local"):
         for_http = process, views, control, consensus, catalog, process.wiring.in_process
         watches = builders.local.build_watches(process, views, gateway, lambda: builders.gateway.build_http(*for_http))

@@ -41,6 +41,9 @@ def build(process: ProcessContext, members: GossipClient) -> Consensus:
     else:
         role, helpers = _build_on_raft(process, members)
         near_log = role.consensus
+        if not process.wiring.is_here("gateway"):
+            role.consensus.hint = process.own_hint("consensus")
+            helpers = (role.consensus.hint, *helpers)
         handlers.add(add_RaftServiceServicer_to_server, role.raft_servicer)
     handlers.add(add_ConsensusServiceServicer_to_server, role.servicer)
     refused = [RefusedPeers(settings.ports.server, settings.addresses.bind)] if settings.ports.server > 0 else []

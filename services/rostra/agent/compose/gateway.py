@@ -7,7 +7,7 @@ Offers: NodeService and AggregatedDiscoveryService. Its gRPC port also has the p
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
@@ -27,6 +27,7 @@ from rostra.agent.tls.credentials import door_credentials
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.first_use import made_at_first_use
+from rostra.common.hints import Hint, HintReader
 from rostra.common.model.identity import Identity
 from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.model.servers import RaftSource
@@ -71,11 +72,13 @@ def build(
     replica: Replica | None,
     others: Handlers,
     readiness: Readiness,
+    hints: Mapping[str, Hint | None] | None = None,
 ) -> Gateway:
-    """Builds the service. ``others`` and ``readiness`` are the gRPC methods and the health of the other services in this process."""
+    """Builds the service. ``others``, ``readiness`` and ``hints`` belong to the other services in this process."""
     settings, handlers = process.settings, Handlers()
     local, agent = _reach_local(process, views, control, handlers)
-    role = build_http(process, views, control, consensus, catalog, local, agent)
+    members, services = ((hints or {}).get(name) or process.hint_of(name) for name in ("gossip", "local"))
+    role = build_http(process, views, control, consensus, catalog, local, agent, members, services)
     xds = _build_xds(process, views, handlers)
     node = NodeServicer(control.node, process.identity.name, partial(present_caller, views.hub.callers))
     handlers.add(processes_pb2_grpc.add_NodeServiceServicer_to_server, node)
@@ -116,6 +119,8 @@ def build_http(
     catalog: Service[CatalogRole] | None,
     local: aio.Channel,
     replica: ReplicaAgent | None = None,
+    members: Hint | HintReader | None = None,
+    services: Hint | HintReader | None = None,
 ) -> GatewayRole:
     """Builds the HTTP API. It uses the current settings, because the one for watches may be built after a reload."""
     settings, identity, wiring, hub, servers = process.reloader.loaded.settings, process.identity, process.wiring, views.hub, views.servers
@@ -145,6 +150,8 @@ def build_http(
         processes=control.node.processes,
         other_metrics=control.node.metrics,
         authorities=AuthorityFiles(AdmissionFolder(settings.server.data_dir)).read if settings.keeps_certificates else None,
+        members_version=lambda: members and members.mark(identity.id),
+        services_version=lambda: services and services.mark(identity.id),
         callers=hub.callers,
         tokens=process.tokens,
         replica=replica,

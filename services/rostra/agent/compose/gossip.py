@@ -52,7 +52,10 @@ def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) 
     role = GossipRole(identity, pools, alone=alone, ends_with_leave=settings.roles.run == ("gossip",), rng=process.rng, kept_keys=kept_keys)
     handlers = Handlers()
     handlers.add(add_GossipServiceServicer_to_server, role.servicer)
-    return Service(role=role, parts=(role,), handlers=handlers)
+    hint = process.own_hint("gossip")
+    for pool in role.pools.values():
+        pool.on_member_change = partial(hint.count_change, identity.id)
+    return Service(role=role, parts=(hint, role), handlers=handlers, hint=hint)
 
 
 def pool_configs(settings: Settings, identity: Identity, data: Path | None) -> list[PoolConfig]:

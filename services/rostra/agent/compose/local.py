@@ -55,8 +55,13 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         population=hub.population,
         has_left=lambda: control.is_leaving,
     )
+    hint = process.own_hint("local")
+    count_change = partial(hint.count_change, process.identity.id)
+    role.state.on_service_change = hub.callers.on_rights_end = count_change  # this service filters the list by the token
+    count_change()
     if process.tokens is not None:
         process.tokens.listen(role.rights_changed)
+        process.tokens.listen(count_change)
     process.reloader.register(process.node_record, apply=role.update_node)
     process.reloader.register(
         lambda new: new.discovery,
@@ -66,7 +71,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
     handlers = Handlers()
     handlers.add(add_AgentServiceServicer_to_server, role.servicer)
     handlers.add(add_EventServiceServicer_to_server, role.event_servicer)
-    return Service(role=role, parts=(role,), handlers=handlers, measures={"unsynced": role.lag})
+    return Service(role=role, parts=(hint, role), handlers=handlers, measures={"unsynced": role.lag}, hint=hint)
 
 
 def build_watches(

@@ -151,6 +151,9 @@ class RaftByGossip(RaftSource):
         self._views = views
 
     async def leader(self) -> Leader:
+        return self.known_leader()
+
+    def known_leader(self) -> Leader:
         return _reported_leader(self._views)
 
     async def peers(self) -> Sequence[str]:
@@ -188,6 +191,9 @@ class RaftInProcess(RaftSource):
         self._engine = engine
 
     async def leader(self) -> Leader:
+        return self.known_leader()
+
+    def known_leader(self) -> Leader:
         leadership = self._engine.leadership
         return Leader(leadership.leader_name, leadership.leader_address)
 

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog import metrics
+from rostra.common.hints import Mark
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.consensus import ConsensusClient, ReadIndexStream, RoundResult
 from rostra.common.rpc.back_off import BackOff
@@ -43,12 +44,13 @@ def catching_up(applied_index: int, read_index: int) -> str:
 class _Batches:
     """The reads of one consistency: ``sent`` wait for the round in flight, ``filling`` for the next one."""
 
-    __slots__ = ("filling", "number", "sent")
+    __slots__ = ("filling", "mark", "number", "sent")
 
     def __init__(self) -> None:
         self.filling: list[asyncio.Future[int]] = []
         self.sent: list[asyncio.Future[int]] = []
         self.number = 0
+        self.mark: Mark | None = None
 
 
 class ReadRounds:
@@ -75,6 +77,9 @@ class ReadRounds:
         self._is_cut_off = False
         self._disk_problem = ""
         self._look_at_disk = asyncio.Event()
+        self.read_hint: Callable[[], Mark | None] = lambda: None
+        self._page: object = None
+        """The hint page of the process that last answered a round. A successor may have another log."""
 
     async def wait_until_fresh(self, consistency: Consistency, timeout_s: float | None = None, read_index: int | None = None) -> int:
         """Waits until the state is fresh enough, and returns an index that it has reached. A stale read does not wait. Raises ``failure()``
@@ -123,11 +128,13 @@ class ReadRounds:
         return index if index <= self._applied.index else 0
 
     def local_read_index(self, consistency: Consistency) -> int:
-        """The read index from consensus in this process, if the leader's lease covers it; else 0. This saves a round, which takes half a
-        dozen tasks."""
+        """The read index from consensus on this host, if a lease or grant covers it; else 0. This saves a round."""
         if consistency not in self._batches:
             return 0
-        return self._consensus.read_index_at_once(consistency)
+        if self._page is None or consistency is not Consistency.DEFAULT:
+            return self._consensus.read_index_at_once(consistency)
+        page, index = self.read_hint() or (None, 0)
+        return index if page is self._page and not self._applied.is_in_doubt else 0
 
     async def run(self) -> None:
         """Runs until cancelled: keeps a stream to consensus open, and sends the rounds on it."""
@@ -172,7 +179,7 @@ class ReadRounds:
                 if batches.filling and not batches.sent:
                     batches.sent, batches.filling = batches.filling, []
                     self._last_number += 1
-                    batches.number = self._last_number
+                    batches.number, batches.mark = self._last_number, self.read_hint()
                     metrics.READ_ROUNDS.labels(consistency.name.lower()).inc()
                     await stream.send(batches.number, consistency, self._hold_s)
             await self._asked.wait()
@@ -182,6 +189,8 @@ class ReadRounds:
             if batches.number != result.round:
                 continue
             sent, batches.sent = batches.sent, []
+            if result.error is None and batches.mark is not None:
+                self._page = batches.mark[0]
             for future in sent:
                 if future.done():
                     continue
@@ -198,6 +207,7 @@ class ReadRounds:
 
     def _stream_lost(self) -> None:
         """Moves the reads of the lost round to the next one."""
+        self._page = None
         for batches in self._batches.values():
             batches.filling = batches.sent + batches.filling
             batches.sent = []

@@ -139,6 +139,10 @@ class RaftSource(Protocol):
 
     async def leader(self) -> Leader: ...
 
+    def known_leader(self) -> Leader | None:
+        """The result of ``leader`` if that needs no call."""
+        return None
+
     async def leader_address(self) -> str:
         """``HOST:PORT`` of the leader; empty if none is known."""
         return (await self.leader()).address

@@ -157,9 +157,13 @@ class HeldGrant:
         """The leader is lost."""
         self._until = -math.inf
 
-    def count_read(self) -> None:
+    @property
+    def until(self) -> float:
+        return self._until
+
+    def count_read(self, reads: int = 1) -> None:
         """A read needed the grant, or a question to the leader."""
-        self._reads += 1
+        self._reads += reads
 
     def request(self, now: float) -> float:
         """The request in an answer to the leader: the time of the answer, or 0 if a grant would not pay."""

@@ -353,6 +353,14 @@ class Core:
             return self.commit_index
         return self.commit_index if self.configuration.voters == {self.id} else 0
 
+    def read_hint(self, reads: int) -> tuple[int, float]:
+        """The result of ``read_at_once`` for default reads, and until when it holds if the core gets no input. ``reads`` have relied on
+        earlier hints."""
+        if self.role is Role.LEADER:
+            return self.commit_index if self.term_confirmed else 0, self._lease_until()
+        self._held_grant.count_read(reads)
+        return self.log.stable_index if self.log.stable_index <= self.commit_index else 0, self._held_grant.until
+
     def _granted_index(self, now: float) -> int:
         """Under a grant, no entry is committed anywhere that this server has not acknowledged, so none that its disk does not have. It must
         also know that these entries are committed. While it does not, it asks the leader, which is quicker than waiting."""

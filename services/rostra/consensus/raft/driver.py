@@ -15,7 +15,9 @@ import time
 import uuid
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from random import Random
+from typing import Final
 
+from rostra.common.hints import Hint
 from rostra.common.model.consensus import Committed, TakeEntries
 from rostra.common.model.keys import SMALL_COMMAND_BYTES
 from rostra.common.rpc.hold_time import HOLD_S
@@ -47,6 +49,9 @@ from rostra.errors import Busy, NoLeader, NotLeader, NotReady, Timeout, UnknownO
 __all__ = ["Consensus", "Leadership", "Limits", "NoTransport", "Transport"]
 
 log = logging.getLogger("rostra.consensus")
+
+HINT_S: Final = 1.0
+"""The longest validity of a published read index. The lease of a single voter never ends."""
 
 
 class Consensus:
@@ -102,6 +107,7 @@ class Consensus:
         self._leadership = Watched(self._leadership_now())
         self._last_leadership: object = None
         self._contradiction = ""
+        self.hint: Hint | None = None
 
     # -- start and stop ----------------------------------------------------------------------------------------------
 
@@ -141,6 +147,7 @@ class Consensus:
 
     def _stop(self) -> None:
         self._stopped = True
+        self.publish_hint()
         self._clock_check.end()
         if self._timer is not None:
             self._timer.cancel()
@@ -233,6 +240,7 @@ class Consensus:
         if (late_s := now - core.heartbeat_at) >= 0:
             HEARTBEAT_DELAY.observe(late_s)
         core.tick(now)
+        self.publish_hint()
         self.state_machines.do_duties(now)
         while (ready := core.ready(now)) is not None:
             self._perform(ready, now)
@@ -244,7 +252,14 @@ class Consensus:
             self._contradiction = text
             log.error("dropped a message that contradicts the state of this server", extra={"peer": message.sender.node_id, "reason": text})
 
+    def publish_hint(self) -> None:
+        """Publishes the read index. Call it after the core has changed, and before a message or a delivery can reveal that."""
+        if self.hint is not None:
+            index, deadline = self.core.read_hint(self.hint.take_reads())
+            self.hint.publish(0 if self._stopped else index, min(deadline, self._clock() + HINT_S), self.core.cluster_id)
+
     def _perform(self, ready: Ready, now: float) -> None:
+        self.publish_hint()
         for message in ready.messages:
             self._transport.send(message)
         if ready.write is not None:
@@ -268,6 +283,7 @@ class Consensus:
         else:
             self._store.perform([write])
             self.core.persisted(write.number, now)
+            self.publish_hint()
             if write.snapshot is not None or self.state_machines.is_snapshot_due:
                 self.wake()  # as the storage thread does after each write
 
@@ -492,6 +508,7 @@ class Consensus:
         if self.core.role is Role.LEADER and not self.core.term_confirmed:
             await self.read_index(ReadMode.QUORUM, timeout_s=timeout_s)  # a new leader answers once an entry of its term is committed
         index = self.core.change_membership(action, member, self._clock(), only_at_index=only_at_index)
+        self.publish_hint()  # a smaller quorum can commit entries
         future = self._proposer.follow(index, self._clock())
         self.wake()
         if index <= self.core.commit_index:

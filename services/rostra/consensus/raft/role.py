@@ -187,6 +187,7 @@ class ConsensusRole:
         replication = Replication()
         while True:
             await next_beat(CONTACT_S)
+            consensus.publish_hint()  # a single voter has no heartbeats that would extend it
             replication.record(core.progress)
             age_s = consensus.quorum_contact_s()
             if age_s is not None:

@@ -73,6 +73,8 @@ class SerfMembers:
         self._recent_intents: dict[str, _RecentIntent] = {}
         self._prune_after: dict[str, float] = {}
         self._changes: list[MemberChange] = []
+        self.on_change: Callable[[], None] = lambda: None
+        """Called before each change, also one without an event."""
 
     # Current state
 
@@ -314,6 +316,7 @@ class SerfMembers:
     def _keep(self, record: _Record, kind: MemberChangeKind | None) -> None:
         member = record.member
         former = self._records.get(member.name)
+        self.on_change()
         self._records[member.name] = record
         if member.status is MemberStatus.ALIVE:
             self._not_alive.pop(member.name, None)
@@ -327,6 +330,7 @@ class SerfMembers:
             self._changes.append(MemberChange(kind, record.member))
 
     def _erase(self, record: _Record) -> None:
+        self.on_change()
         del self._records[record.member.name], self._status_ltimes[record.member.name]
         self._not_alive.pop(record.member.name, None)
         self._prune_after.pop(record.member.name, None)

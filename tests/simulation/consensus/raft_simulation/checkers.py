@@ -41,6 +41,13 @@ class Checkers:
         self._state_machine_safety(server)
         self._leader_append_only(server)
 
+    def hints(self):
+        """No server knows of a committed entry beyond a read index that is published and valid."""
+        for name, (index, deadline) in self._world.hints.items():
+            server = self._world.servers[name]
+            if server.up and index and server.clock < deadline:
+                require(index == len(self.committed) - 1, f"hint: {name} publishes {index}, but {len(self.committed) - 1} is committed")
+
     def event(self, server: Server, event: events.Event) -> None:
         """Election safety, and leader completeness when there is a new leader."""
         if isinstance(event, events.LogTruncated):

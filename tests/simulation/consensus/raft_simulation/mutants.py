@@ -52,6 +52,22 @@ DEPOSED = replace(GRANTED, write_s=4.0, partition_s=3.0, heal_s=1.5, cut_leaders
 WILD_CLOCKS = replace(LEASES, clock_rates=(0.5, 1.5), transfer_s=6.0, shapes=("one",))
 
 
+class HintsWithoutDeadline(Core):
+    def read_hint(self, reads):
+        index, deadline = super().read_hint(reads)
+        return index, math.inf if deadline > 0 else deadline
+
+
+class HintsLate(Core):
+    """Publishes the result of the previous call."""
+
+    previous = (0, 0.0)
+
+    def read_hint(self, reads):
+        hint, self.previous = self.previous, super().read_hint(reads)
+        return hint
+
+
 class NeverStepsDown(Core):
     """Keeps office without a quorum's answers. That breaks no promise about reads: leases and rounds alone must keep those."""
 
@@ -297,6 +313,8 @@ MUTANTS = [
     Mutant(KeepsGrantsOverTransfer, replace(TRANSFERS, transfer_s=1.0, delay_s=0.03)),
     Mutant(GrantsBeyondTheLease, OLD_LEADERS),
     Mutant(ForgetsItsGrants, DEPOSED),
+    Mutant(HintsWithoutDeadline, OLD_LEADERS),
+    Mutant(HintsLate, GRANTED),
 ]
 
 CONTROLS = [

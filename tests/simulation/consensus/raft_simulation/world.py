@@ -148,6 +148,8 @@ class World:
         self.calm = False
         self.counts: Counter[str] = Counter()
         self.history: list[Operation] = []
+        self.hints = {}
+        """The read index and the deadline that each server has last published."""
         self.checkers = Checkers(self)
         self.moments = BadMoments(self, profile.moments)
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
@@ -197,6 +199,8 @@ class World:
         self.now, _, what = heapq.heappop(self._queue)
         self.steps += 1
         what()
+        if self.profile.lease_reads:
+            self.checkers.hints()
 
     def at(self, delay: float, what: Callable[[], None]) -> None:
         """Puts ``what`` into the queue."""
@@ -286,6 +290,7 @@ class World:
         for turn in count():
             require(turn < 1000, f"{server.name} is never done")
             ready = core.ready(server.clock)
+            self.hints[server.name] = core.read_hint(0)
             if ready is None:
                 break
             for event in ready.events:

@@ -97,7 +97,8 @@ class LocalEndpoints(Subject):
         heartbeat = partial(check, refusals=UNKNOWN_NAME)
         read_service = (Right(Resource.SERVICE, READ, On.ELSEWHERE),)
         return [
-            route("GET", "/v1/agent/services", "Lists this node's services.", self.services, (SEE_SERVICES,), ("filter",)),
+            route("GET", "/v1/agent/services", "Lists this node's services.", self.services, (SEE_SERVICES,), ("filter",),
+                  version=self._backends.services_version),
             route("GET", "/v1/agent/service/{service}", "Shows a service of this node.", self.service, read_service, ("hash", "wait"),
                   refusals=UNKNOWN_NAME),
             health("GET", "/v1/agent/health/service/id/{service}", "Shows the health of a service.", self.health_by_id, read_service),

@@ -78,6 +78,10 @@ class Route(Struct, frozen=True):
     """It changes nothing, although its method is not GET."""
     is_queued: bool = False
     """It uses the write queue, although its path does not do so at every gateway."""
+    version: Callable[[], object] | None = None
+    """Returns a value that changes before the answer does, or None if unknown. While it stays the same, the last response is reused."""
+    read_view: Callable[[Request], Read | None] | None = None
+    """Prepares the read of a key that is requested repeatedly."""
     is_trivial: bool = False
     """Its handler costs less than waiting for a time slice, whatever the size of the cluster."""
     answers_unchecked: bool = False

@@ -103,6 +103,9 @@ class Backends(Struct, frozen=True, kw_only=True):
     """None: this process has no ``acl`` block, and no routes for access control."""
     callers: Callers | None = None
     """Knows what a token may do."""
+    members_version: Callable[[], object] = lambda: None
+    services_version: Callable[[], object] = lambda: None
+    """See ``Route.version``."""
     processes: Callable[[], Sequence[NodeProcess]] = tuple
     """Returns the processes of this node, from memory. It checks no right."""
     server_roles: Callable[[str, str], Awaitable[Sequence[RoleProcess]]] | None = None

@@ -47,7 +47,7 @@ class KeyEndpoints(Subject):
             route("GET", "/v1/kv/{key}", "Shows a key, or all keys with a prefix.", self.get, (Right(Resource.KEY, READ, On.PATH),),
                   (*READ_PARAMETERS, "raw", "recurse", "keys", "separator", "start-after", "limit"), self.read,
                   rights_if=(lambda request: is_list(request.parameters), (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
-                  answers=(JSON_TYPE, TEXT_TYPE)),
+                  answers=(JSON_TYPE, TEXT_TYPE), read_view=partial(self._catalog.read, watched.keys)),
             write("PUT", "/v1/kv/{key}", "Writes a key. The body is the value.", put.handle, write_key,
                   ("dc", "flags", "cas", "acquire", "release"), body_type=PAYLOAD_TYPE,
                   body_limit=lambda limits: BodyLimit(limits.value_bytes, "kv_max_value_size")),

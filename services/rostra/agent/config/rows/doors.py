@@ -105,7 +105,7 @@ HTTP = (
     Key(HARMLESS, "disable_http_unprintable_char_filter", BOOL, False, "Accept unprintable characters in paths.",
         note="paths are read as the client encoded them"),
     Key(WORKS, "disable_kv_key_validation", BOOL, True, "On servers: accept new key names with a `..` segment, and only log a warning.",
-        field="limits.disable_kv_key_validation", why="rostra 0.8 accepts such names"),
+        field="limits.disable_kv_key_validation", why="existing clients may use such names"),
     Key(HARMLESS, "enable_debug", BOOL, False, "Serve Go's profiler.", note="there is no Go profiler here"),
 )  # fmt: skip
 

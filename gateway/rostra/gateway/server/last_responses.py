@@ -1,0 +1,52 @@
+"""The last responses of routes that have a ``version``, such as the member list.
+
+A response is reused only within the second of its ``Date`` header. So a service that hangs, and counts no changes, is still noticed.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rostra.common.hints import SAVED_READS
+from rostra.gateway.http.answer import KEEPS, LENGTH, Answer, Date, Header, encode_head
+
+MAX_BYTES: Final = 16 << 20
+KEY_BYTES: Final = 8192
+"""Counted for the URL, the token and the headers of each entry."""
+
+
+class LastResponses:
+    """Encoded responses for connections that stay open. ``headers`` are added to each."""
+
+    def __init__(self, date: Date, headers: tuple[Header, ...]) -> None:
+        self._date = date
+        self._headers = headers
+        self._responses: dict[object, tuple[object, bytes]] = {}
+        self._second = b""
+        self._size = 0
+        self._hits = 0
+
+    def find(self, key: object, version: object) -> bytes:
+        """Returns the response, or empty bytes."""
+        if self._date.now() != self._second:
+            self.clear()
+        known, response = self._responses.get(key, (None, b""))
+        if known != version:
+            return b""
+        self._hits += 1
+        return response
+
+    def keep(self, key: object, version: object, answer: Answer) -> None:
+        """``version`` must have been read before the answer was requested."""
+        self._size += len(answer.body) + KEY_BYTES
+        if self._size <= MAX_BYTES:
+            start = encode_head(answer.status, (*answer.headers, *self._headers), self._second, LENGTH % len(answer.body), KEEPS)
+            self._responses[key] = version, start + answer.body
+
+    def clear(self) -> None:
+        self._responses, self._size, self._second = {}, 0, self._date.now()
+
+    def report(self) -> None:
+        """Adds the hits since the last call to the metric."""
+        SAVED_READS.labels("response").inc(self._hits)
+        self._hits = 0

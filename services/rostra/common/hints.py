@@ -1,0 +1,164 @@
+"""Hints: numbers in shared memory that show the processes of one host that nothing has changed (docs/design/processes.md#hints).
+
+The owner publishes the next number before the change is visible anywhere. A hint only saves a call: in any doubt, a reader gets None, and
+asks over gRPC. The page is an anonymous file, so a stalled disk cannot block its owner. A socket in the data directory hands it out,
+together with a pipe that closes when the owner ends.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import mmap
+import os
+import select
+import socket
+import struct
+import weakref
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Final, TypeAlias
+from zlib import crc32
+
+from prometheus_client import Counter
+
+from rostra.common.accepting import PAUSE_S
+from rostra.common.disk_threads import on_disk
+from rostra.common.listening import Ownership, bind_path, remove_closed_socket
+from rostra.common.part import Part
+from rostra.common.system import uptime_s
+from rostra.errors import RostraError
+
+log = logging.getLogger("rostra.agent")
+
+Mark: TypeAlias = tuple[object, int]
+"""A page and its number. Numbers of different pages are unrelated."""
+
+SOCKETS: Final = {"consensus": "index.sock", "gossip": "members.sock", "local": "services.sock"}
+RETRY_S: Final = 1.0
+HANDSHAKE_S: Final = 0.05
+"""A slower handshake is repeated, because the reader must subtract its duration from every deadline."""
+_VALUE: Final = struct.Struct("=Qd")
+_PAGE: Final = struct.Struct("=16sI")
+"""The number and its deadline, and a checksum of these and the scope. The checksum also detects a torn read."""
+_READS: Final = _PAGE.size
+"""The offset of a byte in which readers count their reads, so that a follower keeps its read grant. Counts may be lost."""
+_CLOCK: Final = struct.Struct("=d")
+
+SAVED_READS: Final = Counter("rostra_hinted_reads", "Reads that reused the last barrier or response, since nothing had changed", ["reused"])
+
+
+class Hint(Part):
+    """The owner's side. Without a ``directory``, only this process reads it."""
+
+    def __init__(self, role: str, directory: Path | None) -> None:
+        self.name = f"hint of {role}"
+        self._path = directory and directory / SOCKETS[role]
+        self._page: mmap.mmap | bytearray = bytearray(_READS + 1)
+        self._changes = 0
+        self._shared: tuple[socket.socket, list[int]] | None = None
+        self._resources = ExitStack()
+
+    def publish(self, number: int, deadline: float, scope: str) -> None:
+        """Publishes ``number`` until ``deadline`` on ``uptime_s``, for readers that expect the same ``scope``. 0 withdraws the hint."""
+        value = _VALUE.pack(number, deadline)
+        self._page[: _PAGE.size] = _PAGE.pack(value, crc32(value + scope.encode()))
+
+    def count_change(self, scope: str) -> None:
+        self._changes += 1
+        self.publish(self._changes, math.inf, scope)
+
+    def mark(self, scope: str) -> Mark | None:
+        """Returns the count of changes, for a reader in this process."""
+        return self, self._changes
+
+    def take_reads(self) -> int:
+        reads, self._page[_READS] = self._page[_READS], 0
+        return reads
+
+    async def start(self) -> None:
+        if self._path is None:
+            return
+        try:
+            file = self._owned(os.memfd_create("rostra"))
+            os.write(file, self._page)
+            self._page = mmap.mmap(file, 0)
+            lifeline, _ = map(self._owned, os.pipe())
+            self._resources.callback(remove_closed_socket, str(self._path))
+            listener = self._resources.enter_context(bind_path("hint", str(self._path), Ownership(mode=0o600)))
+            listener.listen()
+            self._shared = listener, [file, lifeline]
+        except (AttributeError, OSError, RostraError) as error:
+            log.info("no shared memory: other processes will call for each read", extra={"part": self.name, "reason": str(error)})
+
+    async def run(self) -> None:
+        loop = asyncio.get_running_loop()
+        listener, descriptors = self._shared or await loop.create_future()
+        while True:
+            try:
+                connection, _ = await loop.sock_accept(listener)
+                with connection:
+                    socket.send_fds(connection, [_CLOCK.pack(uptime_s())], descriptors)
+            except ConnectionError:
+                pass  # the reader has given up
+            except OSError:
+                await asyncio.sleep(PAUSE_S)
+
+    async def stop(self) -> None:
+        self._resources.close()
+
+    def _owned(self, descriptor: int) -> int:
+        self._resources.callback(os.close, descriptor)
+        return descriptor
+
+
+class _Page:
+    """The page of another process. The constructor blocks, and raises ``OSError``, ``ValueError`` or ``struct.error``."""
+
+    def __init__(self, path: Path) -> None:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(HANDSHAKE_S)
+            asked_at = uptime_s()
+            connection.connect(str(path))
+            clock, descriptors, _, _ = socket.recv_fds(connection, _CLOCK.size, 2)
+        for descriptor in descriptors:
+            os.set_inheritable(descriptor, False)
+            weakref.finalize(self, os.close, descriptor)
+        if uptime_s() - asked_at > HANDSHAKE_S:
+            raise TimeoutError
+        file, lifeline = descriptors
+        self.lead_s: float = _CLOCK.unpack(clock)[0] - asked_at
+        """The owner's clock is ahead by at most this much. A container can have its own offset."""
+        self.memory = mmap.mmap(file, _READS + 1)
+        self.owner_end = select.poll()
+        self.owner_end.register(lifeline, select.POLLIN)
+
+
+class HintReader:
+    """The side of another process. It connects when it is used."""
+
+    def __init__(self, role: str, directory: Path) -> None:
+        self._path = directory / SOCKETS[role]
+        self._page: _Page | None = None
+        self._retry_at = 0.0
+
+    def mark(self, scope: str) -> Mark | None:
+        """Returns the number for requests that arrived before this call, or None if the service must be asked."""
+        page = self._page
+        if page is None or page.owner_end.poll(0):
+            if uptime_s() >= self._retry_at:
+                self._page, self._retry_at = None, math.inf
+                on_disk(self._connect)
+            return None
+        value, checksum = _PAGE.unpack_from(page.memory)
+        number, deadline = _VALUE.unpack(value)
+        if not number or checksum != crc32(value + scope.encode()) or uptime_s() + page.lead_s >= deadline:
+            return None
+        page.memory[_READS] = min(page.memory[_READS] + 1, 255)
+        return page, number
+
+    def _connect(self) -> None:
+        with suppress(OSError, ValueError, struct.error):
+            self._page = _Page(self._path)
+        self._retry_at = uptime_s() + RETRY_S
