@@ -88,7 +88,8 @@ class Connection(asyncio.Protocol):
             self._idle.cancel()
 
     def data_received(self, data: bytes) -> None:
-        self._last_active = self._loop.time()
+        if not self._buffer:  # the rest of a query does not extend the timeout (RFC 7766, section 6.2.3)
+            self._last_active = self._loop.time()
         self._buffer += data
         if not self._is_scheduled:
             self._work()
