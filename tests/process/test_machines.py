@@ -17,7 +17,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from .conftest import Start
@@ -154,10 +153,10 @@ def test_an_agent_removes_its_pid_file_and_sockets_but_not_those_of_a_successor(
 
 def test_the_log_says_that_no_more_files_can_be_opened(tmp_path: Path) -> None:
     with started_with(tmp_path, "ulimit -n 100") as agent, ExitStack() as connections:
-        for _ in range(100):
-            connection = connections.enter_context(socket.socket())
-            connection.settimeout(stretched(5.0))
-            connection.connect((agent.address, agent.ports.server))  # peers may use what clients may not
+        silent = connections.enter_context(socket.create_server(("127.0.0.1", 0)))
+        for number in range(100):
+            check = {"Name": f"hangs-{number}", "HTTP": f"http://127.0.0.1:{silent.getsockname()[1]}", "Interval": "1s", "Timeout": "1h"}
+            agent.api.put("/v1/agent/check/register", check)
         agent.only.wait_for_line(r": the limit of open files is reached.*limit=100")
         connections.close()
         agent.wait_until_ready()

@@ -35,7 +35,6 @@ log = logging.getLogger("rostra.agent")
 Mark: TypeAlias = tuple[object, int]
 """A page and its number. Numbers of different pages are unrelated."""
 
-SOCKETS: Final = {"consensus": "index.sock", "gossip": "members.sock", "local": "services.sock"}
 RETRY_S: Final = 1.0
 HANDSHAKE_S: Final = 0.05
 """A slower handshake is repeated, because the reader must subtract its duration from every deadline."""
@@ -54,7 +53,7 @@ class Hint(Part):
 
     def __init__(self, role: str, directory: Path | None) -> None:
         self.name = f"hint of {role}"
-        self._path = directory and directory / SOCKETS[role]
+        self._path = directory and directory / f"{role}.hint"
         self._page: mmap.mmap | bytearray = bytearray(_READS + 1)
         self._changes = 0
         self._shared: tuple[socket.socket, list[int]] | None = None
@@ -139,7 +138,7 @@ class HintReader:
     """The side of another process. It connects when it is used."""
 
     def __init__(self, role: str, directory: Path) -> None:
-        self._path = directory / SOCKETS[role]
+        self._path = directory / f"{role}.hint"
         self._page: _Page | None = None
         self._retry_at = 0.0
 

@@ -18,7 +18,6 @@ from weakref import WeakSet
 log = logging.getLogger("rostra.agent")
 
 PORTS_SHARE: Final = 0.85
-MIN_OTHER_FILES: Final = 64
 """The files that no port may use are for the Raft log, snapshots, health checks and outgoing connections."""
 GRPC_SHARES: Final = {"server": 0.25, "grpc": 0.15, "grpc_addr": 0.10, "dev": 0.10}
 OPEN_PER_FREE: Final = 9
@@ -54,7 +53,7 @@ class PortBudget:
         """Returns a socket that replaces ``connection`` and is counted until it closes, or None if the port is full."""
         limit = open_files_limit()
         used = sum(len(each.connections) + sum(each.reserved.values()) for each in BUDGETS.values())
-        free = int(min(limit * PORTS_SHARE, limit - MIN_OTHER_FILES)) - used
+        free = int(limit * PORTS_SHARE) - used
         # A new file gets the lowest free number, so a high one shows that other files have outgrown their share.
         if len(self.connections) >= OPEN_PER_FREE * free or connection.fileno() >= limit * PORTS_SHARE:
             self.report_full()

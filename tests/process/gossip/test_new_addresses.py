@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from rostra.common.model.servers import CLUSTER_TAG
 from tests.process.harness.machines import Machine, Site
 from tests.support.waiting import eventually
 
@@ -108,6 +109,7 @@ def test_two_clusters_in_one_pool_are_reported_and_clients_keep_to_their_own(age
     client = agents.agent("client", PATIENT, f"-retry-join={own.host}")
     write(client, "own")
     write(stranger, "other")
+    eventually(lambda: client.api.get("/v1/agent/self").json()["Member"]["Tags"].get(CLUSTER_TAG), 20, "the client knows its cluster")
     client.cli("join", stranger.host)
     for agent in (own, stranger, client):
         eventually(partial(has_trouble, agent), 20, f"{agent.name} reports two clusters")

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import field
 from msgspec.structs import replace
 
-from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step
+from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step, is_recording
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.answer import KEEPS, Answer, StreamedAnswer
@@ -115,7 +115,8 @@ class Cycle(Reply):
         """Sends the last response, if neither its source nor the token's rights have changed."""
         door = self.door
         request = door.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
-        if request is None or self.connection is not KEEPS or (key := response_key(self.head, request.secret)) is None:
+        is_plain = self.connection is KEEPS and not (self.trace and is_recording())  # a recorded trace shows the service
+        if request is None or not is_plain or (key := response_key(self.head, request.secret)) is None:
             self.answer_in_task()
         elif response := door.last_responses.find(key, (version, request.rights)):
             door.at_end_of_turn(partial(self.write, response))
@@ -157,7 +158,7 @@ class Cycle(Reply):
         if not isinstance(form, KeyForm) and (read := self.door.router.known_read(head, rights)) is not None and read.results.index:
             self._read_views(read, rights)
             return True
-        is_repeated = isinstance(form, KeyForm) and self.door.plain_reads.is_repeated(head, form)
+        is_repeated = isinstance(form, KeyForm) and self.door.plain_reads.is_repeated(head, form) and not (self.trace and is_recording())
         if is_repeated and (read := self.door.router.key_read(head, secret, rights)) is not None:
             self.way = "view"
             ask = partial(self._read_key_plainly, form, secret, rights)
