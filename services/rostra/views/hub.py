@@ -270,6 +270,7 @@ class Hub:
         self._watch_driver.hint = hint
 
     def read_hint(self) -> object:
+        """Returns a value that changes with each commit and each leader, or None."""
         return self._watch_driver.read_hint()
 
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:

@@ -92,10 +92,6 @@ class BarrierReader(Reader, Protocol):
         that there is no leader, this method raises ``NoLeader`` at once."""
         ...
 
-    def read_hint(self) -> object:
-        """Returns a value that changes with each commit and each leader. None: every default barrier needs a message."""
-        return None
-
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
         """Returns a barrier for reads that have already arrived, if that needs neither another server nor a turn of the event loop.
         Otherwise returns None; call ``barrier`` then. ``requests`` is the number of these reads, for the metrics."""

@@ -27,7 +27,6 @@ from rostra.common.model.events import Event
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.refused_entry import RefusedEntry
-from rostra.common.model.servers import Leader
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.common.role_clients.agent import AgentDescription, LocalCheck
 from rostra.common.role_clients.consensus import Configuration, RaftMember
@@ -127,9 +126,6 @@ class SmallHub:
 
     def ask(self, topic, tell, consistency=Consistency.STALE) -> bool:
         return False
-
-    def read_hint(self):
-        return None
 
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
         if not self.knows_at_once or not self.leader:
@@ -412,9 +408,6 @@ class SmallRaft:
             RaftMember("id-3", "store-3", "n3", "127.0.0.3:8300", True),
             RaftMember("id-3", "store-4", "n3", "127.0.0.3:8300", False),
         ]
-
-    def known_leader(self):
-        return Leader(self._hub.contact.leader, self._hub.contact.leader_address)
 
     async def leader_address(self) -> str:
         return self._hub.contact.leader_address

@@ -125,6 +125,7 @@ def build_http(
     """Builds the HTTP API. It uses the current settings, because the one for watches may be built after a reload."""
     settings, identity, wiring, hub, servers = process.reloader.loaded.settings, process.identity, process.wiring, views.hub, views.servers
     near_reads, near_lists = (catalog.role.small_reads, catalog.role.near_lists) if catalog else (None, None)
+    raft = _raft_source(process, views, consensus)
     backends = Backends(
         reader=hub,
         writer=hub,
@@ -133,7 +134,9 @@ def build_http(
         events=EventClient(local),
         gossip=GossipClient(wiring.held("gossip")),
         dns=DnsClient(wiring.in_process),
-        raft=_raft_source(process, views, consensus),
+        raft=raft,
+        leader_version=lambda: raft.known_leader() or hub.read_hint(),
+        read_hint=hub.read_hint,
         catalog=CatalogClient(servers),
         keys=KeyValueClient(servers, near=near_reads, near_lists=near_lists),
         lists=TopicListClient(servers, translates_wan=settings.addresses.translate_wan, near=near_lists),

@@ -158,7 +158,7 @@ async def test_a_request_in_the_log_of_a_failed_callback_has_no_token(world: Wor
     assert "hush" not in repr((cycle.start, cycle._view_read.start))
 
 
-@pytest.mark.parametrize(("target", "most"), [("/v1/kv/a/%d", 70), ("/v1/kv/a/?recurse&n=%d", 70), ("/v1/status/leader?n=%d", 68)])
+@pytest.mark.parametrize(("target", "most"), [("/v1/kv/a/%d", 70), ("/v1/kv/a/?recurse&n=%d", 70), ("/v1/status/leader?n=%d", 58)])
 async def test_the_common_path_stays_short(world: World, target: str, most: int) -> None:
     """Counts the gateway's function calls for a request with a new target. The keys of a list add none."""
     for number in range(20):

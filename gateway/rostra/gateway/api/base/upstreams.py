@@ -105,7 +105,10 @@ class Backends(Struct, frozen=True, kw_only=True):
     """Knows what a token may do."""
     members_version: Callable[[], object] = lambda: None
     services_version: Callable[[], object] = lambda: None
+    leader_version: Callable[[], object] | None = None
     """See ``Route.version``."""
+    read_hint: Callable[[], object] = lambda: None
+    """Returns None while every default barrier needs a message."""
     processes: Callable[[], Sequence[NodeProcess]] = tuple
     """Returns the processes of this node, from memory. It checks no right."""
     server_roles: Callable[[str, str], Awaitable[Sequence[RoleProcess]]] | None = None

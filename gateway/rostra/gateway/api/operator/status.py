@@ -21,7 +21,9 @@ class StatusReads(Subject):
     def routes(self) -> Sequence[Route]:
         route = partial(Route, rights=NO_RIGHTS, parameters=("dc",), checks=(check_read_parameters,), rated=Rated.OPERATOR)
         return [
-            route("GET", "/v1/status/leader", "Returns the Raft leader.", self.leader, is_trivial=True, version=self._version),
+            route(
+                "GET", "/v1/status/leader", "Returns the Raft leader.", self.leader, is_trivial=True, version=self._backends.leader_version
+            ),
             route("GET", "/v1/status/peers", "Lists the Raft peers.", self.peers),
         ]
 
@@ -31,9 +33,6 @@ class StatusReads(Subject):
         self._backends.reader.use()  # a client agent answers from its server's last report, and an idle one gets these rarely
         address = await self._leader_of(other) if other else await self._backends.raft.leader_address()
         return self._json(request, address)
-
-    def _version(self) -> object:
-        return self._backends.raft.known_leader() or self._backends.reader.read_hint()
 
     async def peers(self, request: Request) -> Answer:
         other = self._other(request)
