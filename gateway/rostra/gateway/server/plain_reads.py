@@ -215,7 +215,7 @@ class PlainReads:
                 TRACES.set([asked.cycle.trace for each in questions for asked in batch[each] if asked.cycle.trace][:MAX_KEYS])
                 with acting_for(tokens[0]):
                     found = await self._keys.find(wanted, line[0], tokens)
-                if self.read_hint():
+                if line == (Consistency.DEFAULT, False) and self.read_hint():
                     self._count_reads(wanted, found)
                 await _answer(batch, questions, found)
                 await asyncio.sleep(0)  # pipelined requests join at once, and would hold the loop
