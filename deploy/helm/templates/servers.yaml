@@ -3,7 +3,9 @@
 {{- $ports := omit (include "rostra.serverPorts" . | fromYaml) "metrics" -}}
 {{ include "rostra.nodeConfig" . }}
 server: true
-{{- if ne .Values.security "none" }}
+{{- /* An upgrade keeps the servers' current setting: applications may rely on key names with "..". */}}
+{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace "rostra-server" | dig "data" "1-chart.json" "" }}
+{{- if and (ne .Values.security "none") (or .Release.IsInstall (contains "disable_kv_key_validation" $installed)) }}
 disable_kv_key_validation: false
 {{- end }}
 {{- if .Values.ipv6 }}
