@@ -108,7 +108,7 @@ def test_the_search_takes_an_unfinished_word_and_another_form_of_a_word(reader: 
 def test_the_search_has_no_internals(reader: Page) -> None:
     places = [each["location"] for each in reader.request.get("search/search_index.json").json()["docs"]]
     assert "concepts.html" in places
-    internals = ("design/", "contributing/", "benchmarks/", "architecture", "reference/gossip-wire")
+    internals = ("design/", "contributing/", "benchmarks/", "architecture")
     assert [each for each in places if each.startswith(internals)] == []
 
 

@@ -80,7 +80,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_the_guide_has_the_lowest_versions() -> None:
-    table = re.findall(r"\| `([\w-]+)`[^|]* \| ([\d.]+) ", (ROOT / "docs/guides/use/installing.md").read_text())
+    table = re.findall(r"\| `([\w-]+)`[^|]* \| ([\d.]+) ", (ROOT / "docs/guides/operate/installation.md").read_text())
     required = map(Requirement, PROJECT["dependencies"])
     assert {name: f">={version}" for name, version in table} == {each.name: str(each.specifier) for each in required}
 

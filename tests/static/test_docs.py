@@ -72,7 +72,7 @@ def test_every_page_that_a_comment_or_message_names_exists() -> None:
 
 
 def test_every_section_of_the_wire_format_that_a_comment_names_exists() -> None:
-    sections = set(re.findall(r"(?m)^#+ (\d+(?:\.\d+)?)", texts()["docs/reference/gossip-wire.md"]))
+    sections = set(re.findall(r"(?m)^#+ (\d+(?:\.\d+)?)", texts()["docs/design/gossip-wire.md"]))
     cited = " ".join(found for text in texts().values() for found in re.findall(r"gossip-wire sections? ((?:[\d., ]|and)+)", text))
     assert set() < set(re.findall(r"\d+(?:\.\d+)?", cited)) <= sections
 
@@ -84,7 +84,7 @@ def test_the_index_names_every_page() -> None:
 
 def test_old_versions_appear_only_in_the_upgrade_notes() -> None:
     # Benchmarks name the version that was measured, and the wire format names versions of memberlist.
-    exempt = ("docs/reference/upgrade-notes", "docs/benchmarks/", "docs/reference/gossip-wire.md")
+    exempt = ("docs/reference/upgrade-notes", "docs/benchmarks/", "docs/design/gossip-wire.md")
     pages = [name for name in texts() if name.endswith(".md") and name.startswith(("docs/", "deploy/", "examples/"))]
     mentions = [(name, found[0]) for name in pages for found in RELEASE.finditer(texts()[name]) if not VERSION.startswith(f"{found[1]}.")]
     assert "docs/reference/upgrade-notes.md" in dict(mentions)

@@ -31,5 +31,5 @@ The role:
 ``servicer``     GossipService: converts between proto and domain types
 ``role``         runs the LAN pool and, on servers, the WAN pool
 
-"gossip-wire section N" in these files refers to docs/reference/gossip-wire.md.
+"gossip-wire section N" in these files refers to docs/design/gossip-wire.md.
 """

@@ -33,7 +33,7 @@ from .glewlwyd import Glewlwyd, running_glewlwyd
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
 HOST = "127.0.0.1"
-GUIDE = Path(__file__).parents[3] / "docs/guides/operate/single-sign-on.md"
+GUIDE = Path(__file__).parents[3] / "docs/guides/operate/logins.md"
 ADA = "ada@example.org"
 AUDIT = 'audit { enabled = true sink "all" { type = "file" format = "json" path = "audit.json" delivery_guarantee = "best-effort" } }'
 
@@ -189,7 +189,8 @@ def test_only_a_token_that_may_write_sees_the_client_secret(company: Company) ->
 
 
 def test_the_commands_of_the_guide_give_the_role(company: Company, tmp_path: Path) -> None:
-    settings, commands = re.findall(r"```\w+\n(.*?)```", GUIDE.read_text(), re.DOTALL)[:2]
+    section = GUIDE.read_text().partition("## Single sign-on")[2]
+    settings, commands = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)[:2]
     own = {name: company.provider.config()[name] for name in ("OIDCDiscoveryURL", "OIDCClientSecret", "AllowedRedirectURIs")}
     (tmp_path / "oidc.json").write_text(json.dumps(json.loads(settings) | own))
     for line in commands.replace("company", "guided").replace("@", f"@{tmp_path}/").splitlines():

@@ -1,4 +1,4 @@
-"""A seeded test of an operator's years with a secure cluster (docs/design/testing.md#an-operators-years).
+"""A seeded test of an operator's years with a secure cluster (docs/contributing/testing.md#an-operators-years).
 
 ``python -m tests.simulation.operator_years --help`` tells how to run it.
 
