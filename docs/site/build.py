@@ -44,7 +44,6 @@ FOUND_LAST = (
     "reference/grpc.md",
     "reference/differences.md",
     "reference/upgrade-notes.md",
-    "reference/upgrade-notes-older.md",
 )
 MERMAID_VERSION = "11.12.2"  # with 11.17, the theme does not colour the heads of arrows in dark mode
 MERMAID_SHA256 = "c4ab1840638b1735135090c667382e89cc353b46b56761514a3d0a8a80963832"
