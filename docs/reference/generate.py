@@ -49,6 +49,7 @@ from rostra.gateway.settings import GatewaySettings
 HERE = Path(__file__).resolve().parent
 PROTO = HERE.parents[1] / "proto"
 SUPPORT = {Support.WORKS: "", Support.HARMLESS: "**Accepted, without effect**", Support.REFUSED: "**Refused at start**"}
+SHARED_FLAGS = ("datacenter", "stale", "format", "meta")
 AREAS = dict.fromkeys(("/", "/v1/openapi.json", "/v1/openapi.html"), "API description") | {"/dns-query": "DNS over HTTPS"}
 HEADINGS = {"Kv": "KV store", "Txn": "Transactions", "Query": "Prepared queries", "Kv-history": "Key history", "Acl": "ACLs"}
 FIRST_AREAS = ("Catalog", "Health", "Kv", "Session", "API description", "DNS over HTTPS", "Coordinate", "Txn")
@@ -65,14 +66,26 @@ def configuration() -> Page:
         "are rejected at startup. **R**: applied by `rostra reload` (or SIGHUP) while the agent runs."
     )
     for title, rows in GROUPS:
-        yield f"## {title}"
-        yield table(("key", "flag", "variable", "default", "what it is"), map(_setting, rows))
+        if effective := [key for key in rows if key.support is not Support.HARMLESS]:
+            yield f"## {title}"
+            yield table(("key", "flag", "variable", "default", "what it is"), map(_setting, effective))
     yield "## Service and check definitions"
     yield (
         "The fields of `service`, `services`, `check` and `checks` in a configuration file; see "
         "[services and checks](../guides/use/services.md)."
     )
     yield table(("field", "default", "what it is"), map(_definition_field, DEFINITION_FIELDS.values()))
+    yield from _settings_without_effect()
+
+
+def _settings_without_effect() -> Page:
+    by_reason: dict[str, list[str]] = {}
+    for _, keys in GROUPS:
+        for key in keys:
+            if key.support is Support.HARMLESS:
+                by_reason.setdefault(key.note, []).extend([key.path, *(f"-{flag}" for flag in key.flags)])
+    yield "## Accepted, without effect"
+    yield table(("reason", "keys and flags"), [(cell(reason), ", ".join(map(code, names))) for reason, names in by_reason.items()])
 
 
 def _setting(key: Key) -> Sequence[str]:
@@ -101,24 +114,32 @@ def command_line() -> Page:
     yield "# Commands"
     yield "The output of `rostra -h` and `rostra COMMAND -h`. `rostra completion bash|zsh|fish` sets up shell completion."
     known = {command.command: command for command in commands()}
+    common = known["reload"].flags
+    shared = [flag for flag in known["acl policy list"].flags if flag.name in SHARED_FLAGS]
     yield "## Servers"
     yield "These commands run until they are stopped, and share the flags in [configuration](configuration.md)."
     yield table(("command", "what it does"), [(code(f"rostra {name}"), cell(text)) for name, text in SERVERS.items()])
     for title, names in (("Client commands", CLIENTS), ("Offline tools", TOOLS)):
         yield f"## {title}"
         for name in names:
-            yield from _command(known[name])
+            yield from _command(known[name], common, shared)
     yield "## Common client flags"
-    yield table(("flag", "what it does"), map(_flag, known["reload"].flags))
+    yield table(("flag", "what it does"), map(_flag, common))
+    yield "## Shared flags"
+    yield "These apply to the commands that list them."
+    yield table(("flag", "what it does"), map(_flag, shared))
     yield "## Exit codes"
     yield table(("code", "meaning"), [(str(number), cell(text)) for number, text in EXIT_CODES.items()])
 
 
-def _command(command: CommandText) -> Page:
-    common = {flag.name for flag in next(found for found in commands() if found.command == "reload").flags}
+def _command(command: CommandText, common: Sequence[FlagText], shared: Sequence[FlagText]) -> Page:
+    """Omits the ``common`` flags, and only names the ``shared`` ones. A flag with a shared name but another meaning keeps its row."""
+    common_names = {flag.name for flag in common}
     yield f"### `rostra {command.command}{' [flags]' if command.flags else ''}{' ' + command.arguments if command.arguments else ''}`"
     yield f"{cell(command.summary)}."
-    if own := [flag for flag in command.flags if flag.name not in common]:
+    if names := [code(f"-{flag.name}") for flag in command.flags if flag in shared]:
+        yield f"[Shared flags](#shared-flags): {', '.join(names)}."
+    if own := [flag for flag in command.flags if flag.name not in common_names and flag not in shared]:
         yield table(("flag", "what it does"), map(_flag, own))
 
 

@@ -99,7 +99,7 @@ def test_the_table_of_records_has_all_that_a_snapshot_stores() -> None:
 
 def test_the_table_of_ports_has_each_setting_with_its_flag_and_default() -> None:
     generated = texts()["docs/reference/configuration.md"]
-    settings = re.findall(r"(?m)^\| (`ports\.\w+`) \| (.*?) \|.*?\| `(-?\d+)` \|(?!.*without effect)", generated)
+    settings = re.findall(r"(?m)^\| (`ports\.\w+`) \| (.*?) \|.*?\| `(-?\d+)` \|", generated)
     rows = re.findall(r"(?m)^\| (\S+) \|(.*)\| (`\S+`), (`ports\.\w+`) \|$", texts()["docs/guides/operate/requirements.md"])
     assert settings
     assert {(key, flag, "-1" if "off by default" in text else port) for port, text, flag, key in rows} == set(settings)

@@ -58,7 +58,7 @@ AGENTLESS_REMOVED: Final = Counter(
 )
 PROGRAMS_LOST: Final = Counter(
     "rostra_catalog_lost_programs",
-    "Agentless applications that this server removed because they did not report within their grace period",
+    "Stream registrations that this server removed because they did not report within their grace period",
 )
 TOPICS: Final = Gauge("rostra_catalog_published_topics_count", "Topics that are published")
 TOPIC_BYTES: Final = Gauge("rostra_catalog_published_bytes", "Estimated memory of the published topics and their last changes")
