@@ -13,7 +13,7 @@ from typing import Final
 from fleet_cluster import PORTS, START_S, memory_mb, processor_s
 from fleet_load import Door
 from http_agents import Program
-from targets import CONTAINERS, ONE_PROCESS, PAIRED, REPLICA, SEPARATE
+from row_names import CONTAINERS, ONE_PROCESS, PAIRED, REPLICA, SEPARATE
 
 from tests.support.consul import Agent, is_registered
 from tests.support.waiting import eventually

@@ -15,8 +15,8 @@ import fleet_data as data
 from fleet import CONNECTIONS, turns
 from fleet_load import Dns, Http, Request, Sender, senders, store_all
 from layout_nodes import Node
+from row_names import CPU_TIME, FOOTPRINT, LATENCY, RATE, layout_row
 from rows import Row
-from targets import CPU_TIME, FOOTPRINT, LATENCY, RATE, layout_row
 
 NODES: Final = 20
 KEYS: Final = 1000

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-PAGE: Final = "docs/benchmarks/patroni.md"
+PAGE: Final = "docs/benchmarks/parts.md"
 SAMPLES: Final = "docs/benchmarks/patroni.json"
 OURS, CONSUL, TUNED = CONTENDERS = ("rostra", "Consul", "Consul, `raft_multiplier = 1`")
 KILLED, FROZEN, CUT_OFF = FAULTS = ("killed", "frozen", "partitioned")

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import re
 import statistics
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 import lost_leader_page
 import msgspec
 import plots
-from rows import CONSUL, Row
-from targets import (
+from row_names import (
     CONTAINERS,
     CPU_TIME,
     ETCD,
@@ -22,16 +21,16 @@ from targets import (
     LARGE,
     LATENCY,
     LAYOUTS,
-    LIMITS,
     ONE_PROCESS,
     OPEN,
     PAIRED,
+    PARTS,
     RATE,
     REPLICA,
     SEPARATE,
-    TARGETS,
     layout_row,
 )
+from rows import CONSUL, Row
 
 FOLDER: Final = "docs/benchmarks/"
 SAMPLES: Final = f"{FOLDER}samples.json"
@@ -39,31 +38,16 @@ PLOTS: Final = {OPEN: "open.svg", GUARDED: "guarded.svg", GRPC: "grpc.svg", ETCD
 MARKED: Final = re.compile(r"(<!-- benchmarks -->\n).*?(<!-- end of benchmarks -->)", re.DOTALL)
 MISSING: Final = "not measured"
 HEADLINES: Final = {
-    "DNS, repeated names": (OPEN, "DNS, 3,000 services, warm"),
-    "DNS, new names": (OPEN, "DNS, 3,000 services, cold"),
-    "KV reads over HTTP": (OPEN, "KV reads, warm"),
-    "`/v1/catalog/nodes`, one server": (LAYOUTS, layout_row(ONE_PROCESS, "`/v1/catalog/nodes`")),
-    "`NAME.node.consul`, one server": (LAYOUTS, layout_row(ONE_PROCESS, "`NAME.node.consul`")),
-    "`/v1/catalog/nodes`, one server, separate processes": (LAYOUTS, layout_row(SEPARATE, "`/v1/catalog/nodes`")),
-    "`NAME.node.consul`, one server, separate processes": (LAYOUTS, layout_row(SEPARATE, "`NAME.node.consul`")),
-    "p99 latency at 200 requests/s": (OPEN, "200 requests/s: p99 latency"),
-    "Notifying 400 gRPC watchers (CPU time)": (GRPC, "400 gRPC watchers vs. `?cached`: CPU time"),
-    "KV write over gRPC (CPU time)": (ETCD, "gRPC KV writes: CPU time"),
-    "Client agent memory (anonymous)": (OPEN, "client agent: anonymous memory"),
-    "Server memory (anonymous)": (LARGE, "memory after startup"),
+    "`/v1/catalog/nodes`": ("`/v1/catalog/nodes`", RATE),
+    "`NAME.node.consul`": ("`NAME.node.consul`", RATE),
+    "KV reads": ("KV read", RATE),
+    "KV writes": ("KV write", RATE),
+    "DNS, new names": ("DNS, new service names", RATE),
+    "Member list": ("members", RATE),
+    "Idle memory": ("anonymous memory", FOOTPRINT),
 }
-"""The rows of README.md: the part and the name of each, by its title."""
-KINDS: Final = {
-    "repeated service lookups": r"^(DNS|health).*(warm|hot|second|changing)|^repeated health",
-    "KV reads": r"^KV (prefix )?read",
-    "writes": r"write",
-    "first-time DNS lookups of services": r"^first DNS|^DNS.*cold",
-    "first-time health queries": r"^first health|^health.*cold",
-    "node lookups": r"node lookup",
-    "large lists": r"^first list|^`/v1/|^repeated `List",
-    "watches": r"watchers",
-}
-"""What the sentence of README.md judges, and a pattern for the rows of each."""
+"""The rows of README.md: the name and the measure in the part ``LAYOUTS``, by title."""
+HEADLINE_LAYOUTS: Final = (ONE_PROCESS, SEPARATE, CONTAINERS)
 
 
 class Part(msgspec.Struct):
@@ -87,7 +71,7 @@ Report = dict[str, Part]
 
 def read(root: Path) -> Report:
     stored = msgspec.json.decode((root / SAMPLES).read_bytes(), type=Report)
-    return {name: stored.get(name, Part()) for name in TARGETS}
+    return {name: stored.get(name, Part()) for name in PARTS.values()}
 
 
 def files(report: Report, root: Path) -> dict[str, str]:
@@ -114,38 +98,42 @@ def _heading(part: str) -> str:
 
 def _patroni(found: lost_leader_page.Results) -> str:
     trials = _table(("Leader failure", *lost_leader_page.CONTENDERS), lost_leader_page.lines(found))
-    return f"{trials}\n{_table(('Environment', ''), list(found.about.items()))}"
-
-
-def with_target(part: str, row: Row) -> Row:
-    return msgspec.structs.replace(row, wanted=TARGETS[part].get(row.name), limit=LIMITS[part].get(row.name))
-
-
-def summary(report: Report) -> str:
-    rows = [part.find(target) for name, part in report.items() for target in _targets(name)]
-    missing = sum(row is None for row in rows)
-    reached = sum(row is not None and row.is_reached is True for row in rows)
-    return f"{reached} of {len(rows)} targets are met" + (f", and {missing} were {MISSING}." if missing else ".")
-
-
-def _targets(part: str) -> list[str]:
-    return [*TARGETS[part], *LIMITS[part]]
+    return f"{trials}\nMeasured on {found.about['date']} with rostra {found.about['rostra']} and Consul {found.about['Consul']}.\n"
 
 
 def results(report: Report) -> str:
-    """All rows. One that has a target is listed even if it was not measured."""
-    texts = [summary(report) + "\n"]
+    """Returns all rows and failures, followed by the environment."""
+    texts = []
     for name, part in report.items():
-        baselines = {row.peer for row in part.rows if row.peers}
-        baseline = next(iter(baselines)) if len(baselines) == 1 else "Baseline"
-        heads = ["Benchmark", "rostra", baseline, "Ratio", "Samples", "Target", "Met", *(["Longest stall"] if name == LARGE else [])]
-        lines = [cells(row, name_baseline=len(baselines) > 1) for row in part.rows if name != LAYOUTS]
-        lines += [[target, MISSING] for target in _targets(name) if part.find(target) is None]
         texts.append(f"## {_heading(name)}\n")
         texts += [f"**Failed: {what}** ({error}).\n" for what, error in part.problems.items()]
-        texts += _layout_tables(part) if name == LAYOUTS else [f"![Ratios: {name}]({PLOTS[name]})\n"]
-        texts += [_table(heads, lines), _table(("Environment", ""), list(part.about.items()))]
-    return "\n".join(filter(None, texts))
+        if not part.rows:
+            texts.append(f"This part was {MISSING}.\n")
+        elif name == LAYOUTS:
+            texts += _layout_tables(part)
+        else:
+            texts += [f"![Ratios: {name}]({PLOTS[name]})\n", _row_table(name, part)]
+    return "\n".join(filter(None, [*texts, "## Environment\n", _environment(report)]))
+
+
+def _row_table(name: str, part: Part) -> str:
+    baselines = {row.peer for row in part.rows if row.peers}
+    baseline = next(iter(baselines)) if len(baselines) == 1 else "Baseline"
+    heads = ["Benchmark", "rostra", baseline, "Ratio", "Samples", *(["Longest stall"] if name == LARGE else [])]
+    return _table(heads, [cells(row, name_baseline=len(baselines) > 1) for row in part.rows])
+
+
+def _environment(report: Report) -> str:
+    """Returns one table for all parts. A value that differs between them names its parts."""
+    parts_by_value: dict[str, dict[str, list[str]]] = {}
+    for word, name in PARTS.items():
+        for subject, value in report[name].about.items():
+            parts_by_value.setdefault(subject, {}).setdefault(value, []).append(f"`{word}`")
+    lines = []
+    for subject, values in parts_by_value.items():
+        labelled = [value if len(values) == 1 else f"{', '.join(words)}: {value}" for value, words in values.items()]
+        lines.append([subject, "; ".join(labelled)])
+    return _table(("Subject", "Value, by part"), lines)
 
 
 def _layout_tables(part: Part) -> list[str]:
@@ -166,71 +154,25 @@ def _layout_cell(part: Part, layout: str, name: str, measure: str) -> str:
     return f"{_figure([consul.value], consul.unit)} ({_median_ratio(consul)})"
 
 
-def _separate_cost(part: Part) -> list[str]:
-    def figure(layout: str, name: str) -> str:
-        row = part.find(layout_row(layout, name, FOOTPRINT))
-        return "" if row is None else _figure([row.value], row.unit)
-
-    figures = [figure(layout, name) for layout in (SEPARATE, ONE_PROCESS) for name in ("anonymous memory", "CPU time")]
-    sentence = "An idle server with separate processes uses {} of memory and {} of CPU time, compared with {} and {} in one process."
-    return [sentence.format(*figures)] if all(figures) else []
-
-
 def cells(row: Row, *, name_baseline: bool = False) -> list[str]:
-    target = ""
-    if row.wanted is not None:
-        target = f"{'≥' if row.more_is_better else '≤'} {row.wanted:g}"
-    elif row.limit is not None:
-        target = f"≤ {row.limit:g} {row.unit}"
-    verdict = {True: "yes", False: "no", None: ""}[row.is_reached]
     turn = "" if row.turn_ms is None else f"{_number(row.turn_ms)} ms"
     baseline = (f"{row.peer}: " if name_baseline and row.peers else "") + _figure(row.peers, row.unit)
-    return [row.name, _figure(row.ours, row.unit), baseline, _ratio(row), str(len(row.ours)), target, verdict, turn]
+    return [row.name, _figure(row.ours, row.unit), baseline, _ratio(row), str(len(row.ours)), turn]
 
 
 def headlines(report: Report) -> str:
-    """The sentence and the table of README.md."""
-    lines = []
-    for title, (part, name) in HEADLINES.items():
-        row = report[part].find(name)
-        if row is None or row.peer_value is None or row.ratio is None:
-            lines.append([title, MISSING])
-        else:
-            baseline = f"{row.peer}: {_figure([row.peer_value], row.unit)}"
-            lines.append([title, _figure([row.value], row.unit), baseline, _comparison(row)])
-    wins = f"{_wins(report, CONSUL)}, and {_wins(report, 'etcd')}"
-    sentences = [
-        *_separate_cost(report[LAYOUTS]),
-        f"Across [all benchmarks]({FOLDER}README.md) except the layouts, {_release(report[OPEN])} wins {wins}.",
+    """Returns the table of README.md."""
+    lines = [
+        [title, *(_comparison(report[LAYOUTS].find(layout_row(layout, name, measure))) for layout in HEADLINE_LAYOUTS)]
+        for title, (name, measure) in HEADLINES.items()
     ]
-    for name, other in report.items():
-        if other.rows and _release(other) != _release(report[OPEN]):
-            sentences.append(f"The results under *{_heading(name)}* were measured with {_release(other)}.")
-    return "\n".join([_table(("Benchmark", "rostra", "Compared with", "rostra is"), lines), *sentences, "", verdict(report)])
+    return _table(("Benchmark", *map(_heading, HEADLINE_LAYOUTS)), lines)
 
 
-def _judged(report: Report) -> list[Part]:
-    """The layouts repeat each request twelve times, and would outweigh the other parts."""
-    return [part for name, part in report.items() if name != LAYOUTS]
-
-
-def _compared_with(system: str, parts: Iterable[Part]) -> list[Row]:
-    """Returns the rows whose baseline is ``system`` in any configuration. Some rows compare rostra with itself instead."""
-    return [row for part in parts for row in part.rows if row.ratio and row.peer.startswith(system)]
-
-
-def _wins(report: Report, system: str) -> str:
-    rows = _compared_with(system, _judged(report))
-    return f"{sum(plots.advantage(row) > 1 for row in rows)} of {len(rows)} comparisons with {system}"
-
-
-def _release(part: Part) -> str:
-    """Returns the name and version of the measured release, without the commit."""
-    return f"rostra {part.about.get('rostra', '').partition(' (')[0]}".strip()
-
-
-def _comparison(row: Row) -> str:
+def _comparison(row: Row | None) -> str:
     """Describes the result in words. It is marked as noisy unless the same system won every round."""
+    if row is None or row.ratio is None:
+        return MISSING
     advantage = plots.advantage(row)
     factor = _number(max(advantage, 1 / advantage), 2)
     if factor == "1":
@@ -238,16 +180,6 @@ def _comparison(row: Row) -> str:
     better, worse = ("smaller", "larger") if row.unit == "MB" else ("faster", "slower")
     noise = " (noisy)" if row.ratios and min(row.ratios) <= 1 <= max(row.ratios) else ""
     return f"{factor}\N{MULTIPLICATION SIGN} {better if advantage > 1 else worse}{noise}"
-
-
-def verdict(report: Report) -> str:
-    """Lists the request types by whether rostra wins most of their rows. Parts that measured another version do not count."""
-    rows = _compared_with(CONSUL, (part for part in _judged(report) if _release(part) == _release(report[OPEN])))
-    kinds: dict[str, list[str]] = {"faster": [], "slower": []}
-    for kind, pattern in KINDS.items():
-        if won := [plots.advantage(row) > 1 for row in rows if re.search(pattern, row.name)]:
-            kinds["faster" if 2 * sum(won) > len(won) else "slower"].append(kind)
-    return "".join(f"- Usually {word} than Consul: {', '.join(found)}.\n" for word, found in kinds.items() if found)
 
 
 def _figure(samples: Sequence[float], unit: str) -> str:

@@ -14,18 +14,18 @@ LEFT: Final = 380
 RIGHT: Final = 190
 LINE: Final = 22
 TOP: Final = 46
-GOOD, BAD, PLAIN, GREY = "#15803d", "#b91c1c", "#2563eb", "#6b7280"
+GOOD, BAD, GREY = "#15803d", "#b91c1c", "#6b7280"
 TICKS: Final = (0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1000)
 
 
 def colour(row: Row) -> str:
-    return {True: GOOD, False: BAD, None: PLAIN}[row.is_reached]
+    return BAD if advantage(row) < 1 else GOOD
 
 
 def ratios(title: str, rows: Sequence[Row]) -> str:
-    """How many times as good as the peer, row by row: to the right of 1 we are better. A tick says what is wanted."""
+    """How many times as good as the peer, row by row: to the right of 1 we are better."""
     shown = [(row, advantage(row)) for row in rows if row.ratio]
-    values = [value for _, value in shown] + [_wanted(row) or 1.0 for row, _ in shown]
+    values = [value for _, value in shown]
     low, high = _ends(values)
     place: Callable[[float], float] = lambda value: (  # noqa: E731
         LEFT + (WIDTH - LEFT - RIGHT) * (math.log(value) - math.log(low)) / (math.log(high) - math.log(low))
@@ -34,9 +34,7 @@ def ratios(title: str, rows: Sequence[Row]) -> str:
     parts = [_text(12, 20, title, weight="bold", size=14), *_scale(low, high, place, bottom)]
     for number, (row, value) in enumerate(shown):
         parts += _bar(row, value, TOP + LINE * number, place)
-    note = (
-        "Performance relative to the baseline (log scale, right is better). Black mark: target. Green: met. Red: missed. Blue: no target."
-    )
+    note = "Performance relative to the baseline (log scale, right is better)."
     parts.append(_text(12, bottom + 24, note, fill=GREY))
     return _svg(WIDTH, bottom + 36, parts)
 
@@ -45,12 +43,6 @@ def advantage(row: Row) -> float:
     """The ratio, turned round where less is better."""
     assert row.ratio
     return float(row.ratio if row.more_is_better else 1 / row.ratio)
-
-
-def _wanted(row: Row) -> float | None:
-    if not row.wanted:
-        return None
-    return float(row.wanted if row.more_is_better else 1 / row.wanted)
 
 
 def _ends(values: Sequence[float]) -> tuple[float, float]:
@@ -71,15 +63,11 @@ def _scale(low: float, high: float, place: Callable[[float], float], bottom: int
 def _bar(row: Row, value: float, y: int, place: Callable[[float], float]) -> list[str]:
     start, end = sorted((place(1), place(value)))
     title = f"<title>{escape(row.name)}: {row.value:,.4g} {escape(row.unit)}, {escape(row.peer)} {row.peer_value or 0:,.4g}</title>"
-    parts = [
+    return [
         _text(LEFT - 10, y + 14, _shortened(row.name), anchor="end"),
         f'<rect x="{start:.1f}" y="{y + 4}" width="{max(1.5, end - start):.1f}" height="13" fill="{colour(row)}">{title}</rect>',
         _text(WIDTH - RIGHT + 10, y + 14, f"{value:.2g} times {row.peer}" if value < 10 else f"{value:.0f} times {row.peer}"),
     ]
-    if wanted := _wanted(row):
-        x = place(wanted)
-        parts.append(f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{y + 1}" y2="{y + 20}" stroke="#111827" stroke-width="2"/>')
-    return parts
 
 
 def _text(x: float, y: float, text: str, *, anchor: str = "start", fill: str = "#111827", weight: str = "normal", size: int = 12) -> str:

@@ -48,18 +48,17 @@ from grpc_load import Benchmark
 from http_agents import Program, programs
 from large import Large
 from layout_nodes import COMMANDS, running_node
+from row_names import ETCD, FAILURE_COUNTS, GRPC, GUARDED, GUARDED_ROWS, LARGE, LAYOUTS, LONGEST_TURN, OPEN, PARTS
 from rows import CONSUL, Row, cost_row
-from targets import ETCD, GRPC, GUARDED, LARGE, LAYOUTS, LONGEST_TURN, OPEN, TARGETS
 
 ROOT: Final = Path(__file__).parents[1]
 ROW_S: Final = 180.0
 """A row that takes longer has failed."""
 REST_S: Final = 10.0
 ALSO_GUARDED: Final = re.compile(r"^first DNS|^first list|^KV (reads|writes), warm|memory")
-"""The rows without a target that the part with access control has too."""
+"""Groups of rows that the part with ACLs has too."""
 ONLY_GUARDED: Final = re.compile(r"^first list, .*, via client")
 """Slow rows, which the other part leaves out."""
-PARTS: Final = {"open": OPEN, "guarded": GUARDED, "grpc": GRPC, "layouts": LAYOUTS, "etcd": ETCD, "large": LARGE}
 
 
 @dataclass(frozen=True)
@@ -97,8 +96,8 @@ class Run:
             self.save()
 
     def failures(self) -> list[str]:
-        """What failed, and the rows that are above a limit of 0."""
-        return [*self.part.problems, *(row.name for row in self.part.rows if row.limit == 0 and not row.is_reached)]
+        """Returns what failed, and the rows that counted failures."""
+        return [*self.part.problems, *(row.name for row in self.part.rows if row.name in FAILURE_COUNTS and row.value)]
 
     def measure(self, chosen: Sequence[Program], folder: Path) -> None:
         self.say(f"{self.name}: storing the data")
@@ -192,10 +191,10 @@ class Run:
         self.save()
 
     def is_chosen(self, name: str) -> bool:
-        """Most rows without a target are in one part only, unless they are asked for."""
+        """Many rows are in one part only, unless they are asked for."""
         if self.options.only:
             return bool(re.search(self.options.only, name))
-        if self.options.more or name in TARGETS[self.name]:
+        if self.options.more or name in GUARDED_ROWS:
             return True
         return bool(ALSO_GUARDED.search(name)) if self.name == GUARDED else not ONLY_GUARDED.search(name)
 
@@ -225,10 +224,10 @@ class Run:
     def keep(self, row: Row) -> None:
         ours, peers = ([round(float(value), 2) for value in own] for own in (row.ours, row.peers))
         turn_ms = row.turn_ms and round(row.turn_ms, 1)
-        row = pages.with_target(self.name, msgspec.structs.replace(row, ours=ours, peers=peers, turn_ms=turn_ms))
+        row = msgspec.structs.replace(row, ours=ours, peers=peers, turn_ms=turn_ms)
         self.part.add(row)
         if turns_ms := [each.turn_ms for each in self.part.rows if each.turn_ms]:
-            self.part.add(pages.with_target(self.name, cost_row(LONGEST_TURN, "ms", [max(turns_ms)])))
+            self.part.add(cost_row(LONGEST_TURN, "ms", [max(turns_ms)]))
         self.save()
         self.say("  ".join(filter(None, pages.cells(row))))
 
@@ -318,10 +317,7 @@ def parse(words: Sequence[str]) -> argparse.Namespace:
 def main() -> int:
     options = parse(sys.argv[1:])
     if options.render:
-        report = pages.read(ROOT)
-        for name, part in report.items():
-            part.rows = [pages.with_target(name, row) for row in part.rows]
-        write(report, ROOT)
+        write(pages.read(ROOT), ROOT)
         return 0
     ours, consul = programs()
     if "etcd" in options.parts and not etcd.Etcd.is_here():
@@ -344,7 +340,7 @@ def main() -> int:
             run = Run(options, report, PARTS[word])
             run.measure((ours, consul), Path(folder, word))
             failures += [f"FAILED: {run.name}: {what}" for what in run.failures()]
-    print("", pages.headlines(report), pages.summary(report), *failures, sep="\n")
+    print("", pages.headlines(report), *failures, sep="\n")
     return 1 if failures else 0
 
 

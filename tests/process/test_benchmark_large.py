@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import runpy
 import subprocess
 import sys
 from pathlib import Path
@@ -25,4 +26,5 @@ def test_every_step_runs_and_every_list_is_answered(tmp_path: Path) -> None:
     assert rows["failed list requests"]["ours"] == rows["failed list requests"]["peers"] == [0], done.stdout
     assert all(row["turn_ms"] > 0 for name, row in rows.items() if name.startswith("`/v1/"))
     assert rows["three servers: small requests sent"]["ours"][0] >= 12
-    assert done.returncode == any(row["ours"][0] for row in rows.values() if row.get("limit") == 0)
+    failure_counts = runpy.run_path(str(REPORT.with_name("row_names.py")))["FAILURE_COUNTS"]
+    assert done.returncode == (sum(rows[name]["ours"][0] for name in failure_counts) > 0)

@@ -32,21 +32,19 @@ def benchmarks() -> Iterator[Any]:
         patch.setitem(sys.modules, "fleet", None)  # a package of the simulations has this name too, and gets it back afterwards
         del sys.modules["fleet"]
         names = ("fleet", "fleet_data", "fleet_delays", "fleet_lists", "fleet_load", "fleet_operations", "grpc_load")
-        names += ("machine", "pages", "report", "rows", "targets")
+        names += ("machine", "pages", "report", "rows", "row_names")
         yield SimpleNamespace(**{name: importlib.import_module(name) for name in names})
 
 
 @pytest.fixture
 def found(benchmarks: Any) -> Any:
-    """A report that has every row with a target, and those of the README. rostra is twice as good as Consul in each."""
-    pages, targets = benchmarks.pages, benchmarks.targets
+    """A report with the README's rows and two others. rostra is twice as good as Consul in each."""
+    pages, names = benchmarks.pages, benchmarks.row_names
     about = dict.fromkeys(("machine", "rostra", "Consul", "Python"), "of a test")
-    report = {part: pages.Part(dict(about)) for part in targets.TARGETS}
-    rates = {case.name for case in benchmarks.fleet.CASES if case.rate}
-    for part, name in [*((part, name) for part, names in targets.TARGETS.items() for name in names), *pages.HEADLINES.values()]:
-        ours, unit = (8000.0, "requests/s") if name in rates else (2000.0, "µs")
-        row = benchmarks.rows.Row(name=name, unit=unit, ours=[ours], peers=[4000.0], more_is_better=name in rates)
-        report[part].add(pages.with_target(part, row))
+    report = {part: pages.Part(dict(about)) for part in names.PARTS.values()}
+    rows = [(names.LAYOUTS, names.layout_row(layout, *row)) for row in pages.HEADLINES.values() for layout in pages.HEADLINE_LAYOUTS]
+    for part, name in [*rows, (names.OPEN, "DNS, 3,000 services, cold"), (names.OPEN, "DNS, 3,000 services, warm")]:
+        report[part].add(benchmarks.rows.Row(name=name, unit="requests/s", ours=[8000.0], peers=[4000.0]))
     return report
 
 
@@ -81,16 +79,12 @@ def test_rows_are_written_but_for_what_never_ended(benchmarks: Any, tmp_path: Pa
     assert msgspec.json.decode((tmp_path / "rows").read_bytes(), type=list[row]) == [whole]
 
 
-def test_the_readme_counts_the_rows_that_are_won_and_marks_those_that_are_lost(benchmarks: Any, found: Any) -> None:
-    part = found[benchmarks.targets.OPEN]
-    part.add(msgspec.structs.replace(part.find("KV reads, warm"), ours=[1000.0, 3000.0, 2000.0], peers=[4000.0] * 3))
-    part.add(benchmarks.rows.cost_row("not compared", "s", [1.0]))
-    compared = sum(len(part.rows) for name, part in found.items() if name != benchmarks.targets.LAYOUTS) - 1
-    assert f"wins {compared - 1} of {compared} comparisons with Consul" in benchmarks.pages.headlines(found)
-    lines = table(benchmarks, found)
-    assert [line for line in lines if "slower" in line[3]] == [
-        ["KV reads over HTTP", "2,000 requests/s", "Consul: 4,000 requests/s", f"2{TIMES} slower"]
-    ]
+def test_the_readme_shows_each_layout_in_its_own_column(benchmarks, found):
+    names = benchmarks.row_names
+    part = found[names.LAYOUTS]
+    part.add(msgspec.structs.replace(part.find(names.layout_row(names.SEPARATE, "KV read")), ours=[1000.0]))
+    part.rows.remove(part.find(names.layout_row(names.CONTAINERS, "KV read")))
+    assert table(benchmarks, found)[2] == ["KV reads", f"2{TIMES} faster", f"4{TIMES} slower", "not measured"]
 
 
 def test_a_row_has_the_number_of_its_samples_and_a_range_if_they_differ(benchmarks: Any) -> None:
@@ -107,7 +101,7 @@ def run_of(benchmarks: Any, report: Any, part: str, folder: Path) -> Any:
 
 @pytest.mark.parametrize("name", ["three servers: elections", "three servers: failed requests", "failed list requests"])
 def test_one_election_or_failed_request_fails_the_run(benchmarks: Any, found: Any, tmp_path: Path, name: str) -> None:
-    run = run_of(benchmarks, found, benchmarks.targets.LARGE, tmp_path)
+    run = run_of(benchmarks, found, benchmarks.row_names.LARGE, tmp_path)
     run.keep(benchmarks.rows.cost_row(name, "", [0]))
     assert run.failures() == []
     run.keep(benchmarks.rows.cost_row(name, "", [1]))
@@ -115,26 +109,25 @@ def test_one_election_or_failed_request_fails_the_run(benchmarks: Any, found: An
 
 
 def test_the_longest_turn_is_that_of_all_rows(benchmarks: Any, found: Any, tmp_path: Path) -> None:
-    run = run_of(benchmarks, found, benchmarks.targets.LARGE, tmp_path)
+    run = run_of(benchmarks, found, benchmarks.row_names.LARGE, tmp_path)
     for number, turn_ms in enumerate([20.0, 400.0, None, 30.0]):
         run.keep(benchmarks.rows.cost_row(str(number), "ms", [1.0], turn_ms=turn_ms))
-    longest = run.part.find(benchmarks.targets.LONGEST_TURN)
-    assert (longest.value, longest.is_reached) == (400.0, False)
+    longest = run.part.find(benchmarks.row_names.LONGEST_TURN)
+    assert longest.value == 400.0
 
 
 def test_a_row_that_fails_is_named_and_the_others_are_saved(benchmarks: Any, found: Any, tmp_path: Path) -> None:
-    run, name = run_of(benchmarks, found, benchmarks.targets.OPEN, tmp_path), "DNS, 3,000 services, warm"
+    run, name = run_of(benchmarks, found, benchmarks.row_names.OPEN, tmp_path), "DNS, 3,000 services, warm"
     run.part.rows.remove(run.part.find(name))
     with run.attempt(name):
         raise TimeoutError
     assert run.failures() == [name]
     assert benchmarks.pages.read(tmp_path) == found
     page = (tmp_path / "docs/benchmarks/README.md").read_text()
-    assert "58 of 73 targets are met, and 10 were not measured." in page
     assert f"**Failed: {name}** (TimeoutError)." in page
-    assert f"| {name} | not measured |" in page
-    assert "| DNS, 3,000 services, cold | 8,000 requests/s | 4,000 requests/s | 2 | 1 | ≥ 1 | yes |" in page
-    assert table(benchmarks, found)[0][1:] == ["not measured", "", ""]
+    assert f"| {name} |" not in page
+    assert "## Large data set\n\nThis part was not measured." in page
+    assert "| DNS, 3,000 services, cold | 8,000 requests/s | 4,000 requests/s | 2 | 1 |\n" in page
     for name in re.findall(r"\]\((\w+\.svg)\)", page):
         assert ElementTree.parse(tmp_path / "docs/benchmarks" / name).getroot().tag.endswith("svg")
     written, before = ((root / "README.md").read_text() for root in (tmp_path, ROOT))
@@ -147,15 +140,15 @@ def test_the_published_figures_are_those_of_the_samples(benchmarks: Any) -> None
     assert [name for name, text in files.items() if (ROOT / name).read_text() != text] == []
 
 
-def test_every_target_is_a_row_that_is_measured(benchmarks: Any, found: Any) -> None:
-    """tests/process/test_benchmark_large.py checks those of the large size."""
-    for part in (benchmarks.targets.OPEN, benchmarks.targets.GUARDED):
-        run, targets = run_of(benchmarks, found, part, Path()), benchmarks.targets.TARGETS[part]
-        names = [name for name, _, _ in run.rows([], benchmarks.report.fleet_agent.Clients([], None, 0), None)]
-        assert len(names) == len(set(names))
-        assert set(names) >= {case.name for case in benchmarks.fleet.CASES}
-        headlines = [name for own, name in benchmarks.pages.HEADLINES.values() if own == part]
-        assert set(filter(run.is_chosen, names)) >= {*targets, *headlines}
+def test_the_published_rows_are_those_that_a_run_measures(benchmarks):
+    names, report = benchmarks.row_names, benchmarks.pages.read(ROOT)
+    for part in (names.OPEN, names.GUARDED):
+        run = run_of(benchmarks, report, part, Path())
+        measured = [name for name, _, _ in run.rows([], benchmarks.report.fleet_agent.Clients([], None, 0), None)]
+        assert set(measured) >= {*names.GUARDED_ROWS, *(case.name for case in benchmarks.fleet.CASES)}
+        assert list(filter(run.is_chosen, measured)) == [row.name for row in run.part.rows]
+    assert all(map(report[names.LARGE].find, names.FAILURE_COUNTS))
+    assert "not measured" not in benchmarks.pages.headlines(report)
 
 
 def test_cold_rows_ask_for_no_name_twice_and_for_none_that_was_asked_before(benchmarks: Any) -> None:
@@ -204,7 +197,7 @@ def test_misleading_figures_are_not_published(
     benchmarks: Any, found: Any, monkeypatch: pytest.MonkeyPatch, words: list[str], optimisation: str, reason: str
 ) -> None:
     monkeypatch.setattr(benchmarks.machine, "optimisation", lambda: optimisation)
-    about = found[benchmarks.targets.OPEN].about
+    about = found[benchmarks.row_names.OPEN].about
     assert benchmarks.report.first_report(benchmarks.report.parse(words), about).keys() == found.keys()
     with pytest.raises(SystemExit, match=reason):
         benchmarks.report.first_report(benchmarks.report.parse(["-publish", *words]), about)
@@ -230,25 +223,17 @@ def test_demotions_are_counted_by_fault_and_contender(benchmarks):
     ],
 )
 def test_the_readme_describes_each_result_in_words(benchmarks, found, ours, unit, shown):
-    row = benchmarks.rows.Row(name="KV reads, warm", unit=unit, ours=ours, peers=[100] * len(ours), more_is_better=unit == "requests/s")
-    found[benchmarks.targets.OPEN].add(row)
-    assert table(benchmarks, found)[2][3] == shown
+    name = benchmarks.row_names.layout_row(benchmarks.row_names.ONE_PROCESS, "KV read")
+    row = benchmarks.rows.Row(name=name, unit=unit, ours=ours, peers=[100] * len(ours), more_is_better=unit == "requests/s")
+    found[benchmarks.row_names.LAYOUTS].add(row)
+    assert table(benchmarks, found)[2][1] == shown
 
 
-def test_the_verdict_of_the_readme_follows_from_the_samples_of_its_version(benchmarks):
-    pages, targets, row = benchmarks.pages, benchmarks.targets, benchmarks.rows.cost_row
-    rows = [
-        row("KV read, server", "µs", [1], [2]),
-        row("KV writes, warm", "µs", [1], [2]),
-        row("KV write, via client, isolated", "µs", [3], [2]),
-    ]
-    old = pages.Part({"rostra": "1", "date": "2026-01-02 03:04 UTC"}, [row("`/v1/catalog/nodes`", "ms", [3], [2])])
-    report = {name: pages.Part() for name in targets.TARGETS} | {targets.OPEN: pages.Part({"rostra": "2"}, rows), targets.LARGE: old}
-    assert pages.verdict(report) == "- Usually faster than Consul: KV reads.\n- Usually slower than Consul: writes.\n"
-    assert "The results under *Large data set* were measured with rostra 1." in pages.headlines(report)
-    old.about["rostra"] = "2"
-    assert pages.verdict(report).endswith("slower than Consul: writes, large lists.\n")
-    assert "were measured with" not in pages.headlines(report)
+def test_the_environment_names_the_parts_only_where_they_differ(benchmarks, found):
+    found[benchmarks.row_names.LARGE].about["rostra"] = "older"
+    page = benchmarks.pages.results(found)
+    assert page.count("| machine | of a test |") == 1
+    assert "| rostra | `open`, `guarded`, `grpc`, `layouts`, `etcd`: of a test; `large`: older |" in page
 
 
 def test_a_lone_write_is_no_series(benchmarks):
@@ -324,28 +309,17 @@ def test_latency_at_a_fixed_rate_includes_the_wait_for_a_connection(benchmarks, 
     assert delays.percentile(range(1, 201), 0.99) == 198
 
 
-def test_every_grpc_and_etcd_target_and_headline_is_measured(benchmarks, found):
-    targets = benchmarks.targets
-    run = run_of(benchmarks, found, targets.GRPC, Path())
-    for part, measured in ((targets.GRPC, run.grpc_benchmarks([])), (targets.ETCD, benchmarks.report.etcd_kv.benchmarks([]))):
-        headlines = [name for own, name in benchmarks.pages.HEADLINES.values() if own == part]
-        assert {name for benchmark in measured for name in benchmark.units} >= {*targets.TARGETS[part], *targets.LIMITS[part], *headlines}
-
-
-def test_each_row_is_labelled_and_counted_by_its_own_baseline(benchmarks):
-    pages, targets = benchmarks.pages, benchmarks.targets
-    report = {name: pages.Part() for name in targets.TARGETS}
+def test_each_row_is_labelled_by_its_own_baseline(benchmarks):
+    pages, names = benchmarks.pages, benchmarks.row_names
+    report = {name: pages.Part() for name in names.PARTS.values()}
     for part, name, baseline, ours in [
-        (targets.GRPC, "cached watchers", "Consul, `?cached`", 1),
-        (targets.GRPC, "many watchers", "one watcher", 3),
-        (targets.ETCD, "gRPC KV writes: CPU time", "etcd", 4),
+        (names.GRPC, "cached watchers", "Consul, `?cached`", 1),
+        (names.GRPC, "many watchers", "one watcher", 3),
+        (names.ETCD, "gRPC KV writes: CPU time", "etcd", 4),
     ]:
         report[part].add(benchmarks.rows.Row(name=name, unit="ms", ours=[ours], peers=[2], peer=baseline, more_is_better=False))
     assert "| many watchers | 3 ms | one watcher: 2 ms |" in pages.results(report)
     assert "| Benchmark | rostra | etcd |" in pages.results(report)
-    assert f"| 4 ms | etcd: 2 ms | 2{TIMES} slower |" in pages.headlines(report)
-    assert "1 of 1 comparisons with Consul, and 0 of 1 comparisons with etcd" in pages.headlines(report)
-    assert pages.verdict(report) == "- Usually faster than Consul: watches.\n"
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
@@ -389,6 +363,6 @@ def test_leftover_work_is_not_mistaken_for_idle_usage(benchmarks, monkeypatch):
 
 
 def test_a_layout_shows_its_ratio_to_consul(benchmarks, found):
-    targets, layouts = benchmarks.targets, benchmarks.report.layouts
-    found[targets.LAYOUTS].add(layouts._row(targets.SEPARATE, "health", targets.LATENCY, "ms", [[2], [1]]))
+    names, layouts = benchmarks.row_names, benchmarks.report.layouts
+    found[names.LAYOUTS].add(layouts._row(names.SEPARATE, "health", names.LATENCY, "ms", [[2], [1]]))
     assert "| health | not measured | not measured | 2 ms (**2**) | not measured |" in benchmarks.pages.results(found)
