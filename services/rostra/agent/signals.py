@@ -33,8 +33,8 @@ def hold_signals() -> None:
 
 
 class SignalHandlers:
-    """Handles the signals of a running process (docs/reference/agent-lifecycle.md#start-stop-reload). ``is_agent`` is false for ``rostra ROLE``,
-    which never takes its node out of the cluster at Ctrl-C."""
+    """Handles the signals of a running process (docs/reference/agent-lifecycle.md#start-stop-reload). ``is_agent`` is false for
+    ``rostra ROLE``, which never takes its node out of the cluster at Ctrl-C."""
 
     def __init__(self, process: ProcessContext, built: Composition, manager: Manager, *, is_agent: bool) -> None:
         self.is_stopping = False

@@ -1,8 +1,10 @@
 """An agent confirms a cached token before it changes its own state."""
 
+import asyncio
+
 import pytest
 
-from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.errors import NoLeader, PermissionDenied
 from rostra.local.servicer import AgentServicer
 from rostra.v1 import agent_pb2
@@ -61,3 +63,40 @@ async def test_without_a_confirmation_the_down_policy_decides_but_heartbeats_con
                 await call("DeregisterService")
         else:
             assert (await call("DeregisterService")).check_ids == ["c"]
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later", "fields", "expected"),
+    [
+        ("UpdateTtl", "UpdateTtl", {"status": "HEALTH_STATUS_PASSING"}, {"c": "passing"}),
+        ("RegisterService", "DeregisterService", {}, {}),
+        ("DeregisterService", "RegisterService", {}, {"c": "passing"}),
+        ("RegisterCheck", "DeregisterCheck", {}, {}),
+        ("SetMaintenance", "SetMaintenance", {"enable": False}, {"c": "passing"}),
+    ],
+)
+async def test_a_change_that_awaits_its_confirmation_is_not_overtaken(tmp_path, earlier, later, fields, expected):
+    async with living(tmp_path) as life:
+        call, tokens = await prepare(life, DownPolicy.KEEP)
+        delays_s = iter([0.1])
+        tokens.look_up = lambda *_, **__: asyncio.sleep(next(delays_s, 0))
+        await asyncio.gather(call(earlier), call(later, **fields))
+        assert {check.check_id: check.status.value for check in life.driver.state.checks().values()} == expected
+
+
+@pytest.mark.parametrize(("token", "check_id"), [("everything", "other"), ("none", "c")])
+async def test_a_heartbeat_does_not_wait_for_another_check_or_token(tmp_path, token, check_id):
+    async with living(tmp_path) as life:
+        call, tokens = await prepare(life, DownPolicy.KEEP)
+        asked = asyncio.Event()
+
+        async def hang(*_, **__):
+            asked.set()
+            await asyncio.Event().wait()
+
+        tokens.look_up = hang
+        with acting_for(token):
+            waiting = asyncio.create_task(call("DeregisterCheck", check_id=check_id))
+        await asked.wait()
+        await call("UpdateTtl", status="HEALTH_STATUS_PASSING")
+        assert waiting.cancel()

@@ -1,4 +1,4 @@
-"""Names the services of this node whose token no longer exists (docs/guides/operate/troubleshooting.md#a-service-token-was-deleted-or-has-expired).
+"""Names the services of this node whose token no longer exists (docs/guides/operate/troubleshooting.md).
 
 The catalog keeps such a service, and nothing is sent while it does not change. So no refusal shows the problem until the node has left, or
 the service has changed. By then the service is lost.
