@@ -117,10 +117,10 @@ def results(report: Report) -> str:
 
 
 def _row_table(name: str, part: Part) -> str:
-    baselines = {row.peer for row in part.rows if row.peers}
-    baseline = next(iter(baselines)) if len(baselines) == 1 else "Baseline"
+    """The column is named after the usual baseline. A row with another one names it."""
+    baseline = statistics.mode(row.peer for row in part.rows)
     heads = ["Benchmark", "rostra", baseline, "Ratio", "Samples", *(["Longest stall"] if name == LARGE else [])]
-    return _table(heads, [cells(row, name_baseline=len(baselines) > 1) for row in part.rows])
+    return _table(heads, [cells(row, name_baseline=row.peer != baseline) for row in part.rows])
 
 
 def _environment(report: Report) -> str:
@@ -141,8 +141,8 @@ def _layout_tables(part: Part) -> list[str]:
     layouts = (ONE_PROCESS, PAIRED, SEPARATE, CONTAINERS, REPLICA)
     texts = ["Each cell shows the median, followed by its ratio to Consul.\n"]
     for measure in (RATE, CPU_TIME, LATENCY, FOOTPRINT):
-        names = dict.fromkeys(row.name.split(": ")[1] for row in part.rows if row.name.endswith(f": {measure} vs. {CONSUL}"))
-        lines = [[name, *(_layout_cell(part, layout, name, measure) for layout in layouts)] for name in names]
+        units = {row.name.split(": ")[1]: row.unit for row in part.rows if row.name.endswith(f": {measure} vs. {CONSUL}")}
+        lines = [[f"{name} ({unit})", *(_layout_cell(part, layout, name, measure) for layout in layouts)] for name, unit in units.items()]
         texts.append(_table([_heading(each) for each in (measure, *layouts)], lines))
     return texts
 
@@ -151,7 +151,7 @@ def _layout_cell(part: Part, layout: str, name: str, measure: str) -> str:
     consul = part.find(layout_row(layout, name, measure))
     if consul is None:
         return MISSING
-    return f"{_figure([consul.value], consul.unit)} ({_median_ratio(consul)})"
+    return f"{_number(consul.value)} ({_median_ratio(consul)})"
 
 
 def cells(row: Row, *, name_baseline: bool = False) -> list[str]:

@@ -17,7 +17,7 @@ from pathlib import Path
 from unittest.mock import MagicMock
 
 import msgspec
-from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
+from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet, MethodDescriptorProto
 from grpc_tools import protoc
 from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.metrics import MetricWrapperBase
@@ -49,6 +49,7 @@ from rostra.gateway.settings import GatewaySettings
 HERE = Path(__file__).resolve().parent
 PROTO = HERE.parents[1] / "proto"
 SUPPORT = {Support.WORKS: "", Support.HARMLESS: "**Accepted, without effect**", Support.REFUSED: "**Refused at start**"}
+STREAMING = {(False, False): "", (False, True): " (server stream)", (True, False): " (client stream)", (True, True): " (bidirectional)"}
 SHARED_FLAGS = ("datacenter", "stale", "format", "meta")
 AREAS = dict.fromkeys(("/", "/v1/openapi.json", "/v1/openapi.html"), "API description") | {"/dns-query": "DNS over HTTPS"}
 HEADINGS = {"Kv": "KV store", "Txn": "Transactions", "Query": "Prepared queries", "Kv-history": "Key history", "Acl": "ACLs"}
@@ -62,11 +63,11 @@ def configuration() -> Page:
         "A setting has up to three forms: a flag (`-flag value`, `-flag=value` or `--flag`), a key in a configuration file (HCL or JSON; "
         "a dot denotes a nested table), and an environment variable. Later sources override earlier ones, and lists are concatenated. "
         "The order is: defaults, files in lexical order, variables, flags, `-hcl`. `rostra validate` shows the resulting values and "
-        "their sources. Unsupported Consul keys are listed too: harmless ones produce a warning, and those whose absence would matter "
+        "their sources. Unsupported Consul keys are listed last: harmless ones produce a warning, and those whose absence would matter "
         "are rejected at startup. **R**: applied by `rostra reload` (or SIGHUP) while the agent runs."
     )
     for title, rows in GROUPS:
-        if effective := [key for key in rows if key.support is not Support.HARMLESS]:
+        if effective := [key for key in rows if key.support is Support.WORKS and not _is_old_name(key)]:
             yield f"## {title}"
             yield table(("key", "flag", "variable", "default", "what it is"), map(_setting, effective))
     yield "## Service and check definitions"
@@ -75,17 +76,27 @@ def configuration() -> Page:
         "[services and checks](../guides/use/services.md)."
     )
     yield table(("field", "default", "what it is"), map(_definition_field, DEFINITION_FIELDS.values()))
-    yield from _settings_without_effect()
+    yield "## Deprecated keys"
+    yield "These keys and their variables still work."
+    yield table(("key", "use instead"), [(code(key.path), code(key.deprecated)) for _, keys in GROUPS for key in keys if _is_old_name(key)])
+    yield "## Refused at start"
+    yield "A key's default value, or one that turns the feature off, is accepted."
+    yield _keys_by_reason(Support.REFUSED)
+    yield "## Accepted, without effect"
+    yield _keys_by_reason(Support.HARMLESS)
 
 
-def _settings_without_effect() -> Page:
+def _is_old_name(key: Key) -> bool:
+    return bool(key.deprecated) and key.support is Support.WORKS and not key.flags
+
+
+def _keys_by_reason(support: Support) -> str:
     by_reason: dict[str, list[str]] = {}
     for _, keys in GROUPS:
         for key in keys:
-            if key.support is Support.HARMLESS:
+            if key.support is support:
                 by_reason.setdefault(key.note, []).extend([key.path, *(f"-{flag}" for flag in key.flags)])
-    yield "## Accepted, without effect"
-    yield table(("reason", "keys and flags"), [(cell(reason), ", ".join(map(code, names))) for reason, names in by_reason.items()])
+    return table(("reason", "keys and flags"), [(cell(reason), ", ".join(map(code, names))) for reason, names in by_reason.items()])
 
 
 def _setting(key: Key) -> Sequence[str]:
@@ -122,7 +133,8 @@ def command_line() -> Page:
     for title, names in (("Client commands", CLIENTS), ("Offline tools", TOOLS)):
         yield f"## {title}"
         for name in names:
-            yield from _command(known[name], common, shared)
+            create = known.get(name.removesuffix(" update") + " create") if name.endswith(" update") else None
+            yield from _command(known[name], common, shared, create)
     yield "## Common client flags"
     yield table(("flag", "what it does"), map(_flag, common))
     yield "## Shared flags"
@@ -132,14 +144,18 @@ def command_line() -> Page:
     yield table(("code", "meaning"), [(str(number), cell(text)) for number, text in EXIT_CODES.items()])
 
 
-def _command(command: CommandText, common: Sequence[FlagText], shared: Sequence[FlagText]) -> Page:
-    """Omits the ``common`` flags, and only names the ``shared`` ones. A flag with a shared name but another meaning keeps its row."""
+def _command(command: CommandText, common: Sequence[FlagText], shared: Sequence[FlagText], create: CommandText | None) -> Page:
+    """Omits the ``common`` flags, and only names those that mean the same in ``shared`` or in the matching ``create``."""
     common_names = {flag.name for flag in common}
     yield f"### `rostra {command.command}{' [flags]' if command.flags else ''}{' ' + command.arguments if command.arguments else ''}`"
     yield f"{cell(command.summary)}."
     if names := [code(f"-{flag.name}") for flag in command.flags if flag in shared]:
         yield f"[Shared flags](#shared-flags): {', '.join(names)}."
-    if own := [flag for flag in command.flags if flag.name not in common_names and flag not in shared]:
+    own = [flag for flag in command.flags if flag.name not in common_names and flag not in shared]
+    if create and (names := [code(f"-{flag.name}") for flag in own if flag in create.flags]):
+        yield f"As for `{create.command}`: {', '.join(names)}."
+        own = [flag for flag in own if flag not in create.flags]
+    if own:
         yield table(("flag", "what it does"), map(_flag, own))
 
 
@@ -218,18 +234,23 @@ def grpc() -> Page:
         "Messages are explained field by field in [`proto/rostra/v1`](../../proto/rostra/v1). "
         "[The gRPC guide](../guides/use/grpc.md) shows how to call them."
     )
+    yield "A method `Name` takes a `NameRequest` and returns a `NameResponse`, unless its row names others."
     for file in _contracts():
         comments = {tuple(place.path): " ".join(place.leading_comments.split()) for place in file.source_code_info.location}
         for at, service in enumerate(file.service):
             yield f"## {service.name}"
             source = Path(file.name).name
             yield f"{cell(comments.get((SERVICE, at), ''))} ([`{source}`](../../proto/rostra/v1/{source}))"
-            rows = []
-            for number, method in enumerate(service.method):
-                takes, gives = (name.rpartition(".")[2] for name in (method.input_type, method.output_type))
-                shape = f"{'stream ' * method.client_streaming}{takes} → {'stream ' * method.server_streaming}{gives}"
-                rows.append((code(method.name), cell(shape), cell(comments.get((SERVICE, at, METHOD, number), ""))))
-            yield table(("RPC", "request → response", "what it does"), rows)
+            rows = [_method(method, comments.get((SERVICE, at, METHOD, number), "")) for number, method in enumerate(service.method)]
+            yield table(("RPC", "what it does"), rows)
+
+
+def _method(method: MethodDescriptorProto, comment: str) -> Sequence[str]:
+    title = code(method.name) + STREAMING[method.client_streaming, method.server_streaming]
+    request, response = (name.rpartition(".")[2] for name in (method.input_type, method.output_type))
+    if (request, response) != (f"{method.name}Request", f"{method.name}Response"):
+        title += f": {request} → {response}"
+    return title, cell(comment.removeprefix(f"{method.name} "))
 
 
 def _contracts() -> Sequence[FileDescriptorProto]:

@@ -365,4 +365,4 @@ def test_leftover_work_is_not_mistaken_for_idle_usage(benchmarks, monkeypatch):
 def test_a_layout_shows_its_ratio_to_consul(benchmarks, found):
     names, layouts = benchmarks.row_names, benchmarks.report.layouts
     found[names.LAYOUTS].add(layouts._row(names.SEPARATE, "health", names.LATENCY, "ms", [[2], [1]]))
-    assert "| health | not measured | not measured | 2 ms (**2**) | not measured |" in benchmarks.pages.results(found)
+    assert "| health (ms) | not measured | not measured | 2 (**2**) | not measured |" in benchmarks.pages.results(found)
