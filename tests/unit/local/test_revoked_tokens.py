@@ -1,6 +1,7 @@
 """An agent confirms a cached token before it changes its own state."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -78,9 +79,15 @@ async def test_without_a_confirmation_the_down_policy_decides_but_heartbeats_con
 async def test_a_change_that_awaits_its_confirmation_is_not_overtaken(tmp_path, earlier, later, fields, expected):
     async with living(tmp_path) as life:
         call, tokens = await prepare(life, DownPolicy.KEEP)
-        delays_s = iter([0.1])
-        tokens.look_up = lambda *_, **__: asyncio.sleep(next(delays_s, 0))
-        await asyncio.gather(call(earlier), call(later, **fields))
+        confirmed = asyncio.Event()
+        tokens.look_up = lambda *_, **__: confirmed.wait()
+        first = asyncio.create_task(call(earlier))
+        await asyncio.sleep(0)
+        tokens.look_up = AsyncMock()
+        second = asyncio.create_task(call(later, **fields))
+        await asyncio.sleep(0)
+        confirmed.set()
+        await asyncio.gather(first, second)
         assert {check.check_id: check.status.value for check in life.driver.state.checks().values()} == expected
 
 
