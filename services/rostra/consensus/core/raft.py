@@ -394,6 +394,8 @@ class Core:
             raise Conflict("no entry of this term is committed yet")
         if self.history.latest_index > self.commit_index:
             raise Conflict("another membership change is not committed yet")
+        if self._transfer is not None and self._transfer.asked:  # the target would lack the entry, and lose its election
+            raise Conflict("leadership is being transferred")
 
     def _append_configuration(self, configuration: Configuration, now: float) -> int:
         index = self.log.last_index + 1

@@ -493,6 +493,20 @@ def test_3_10_the_lease_ends_with_the_transfer_and_stays_ended_once_the_target_w
     assert not leader.core.lease_holds(cluster.now)
 
 
+def test_3_10_no_membership_change_outdates_the_log_of_a_target_that_was_asked():
+    cluster = Cluster(5)
+    leader = cluster.elect("n1")
+    leaving = leader.core.configuration.by_id[cluster["n5"].id]
+    cluster.cut = {"n3"}
+    leader.core.transfer(cluster["n3"].id, cluster.now)
+    cluster.advance(0.1)
+    last_index = leader.core.log.last_index
+    with pytest.raises(Conflict, match="transferred"):
+        leader.core.change_membership(ChangeAction.REMOVE, leaving, cluster.now)
+    cluster.advance(1.0)
+    assert leader.core.change_membership(ChangeAction.REMOVE, leaving, cluster.now) == last_index + 1
+
+
 def test_3_10_a_transfer_needs_another_voter() -> None:
     cluster = Cluster(1)
     leader = cluster.elect("n1")
