@@ -26,14 +26,14 @@ RUN apt-get update \
  && apt-get clean && rm -rf /var/lib/apt/lists/* \
  && for name in ash ifconfig ip nc netstat nslookup ps sh wget; do ln -sf busybox /bin/$name; done \
  && cp /usr/bin/setpriv /opt/setpriv && setcap cap_net_bind_service=p /opt/setpriv
-# A new volume inherits the owner of its mount point. The Compose files mount three below /secrets.
+# A new volume inherits the owner of its mount point. The Compose files mount four below /secrets.
 RUN groupadd --system --gid 10001 rostra \
  && useradd --system --uid 10001 --gid rostra --home-dir /var/lib/rostra --shell /usr/sbin/nologin rostra \
  && install --directory --owner rostra --group rostra --mode 0700 /var/lib/rostra /secrets/admin /secrets/servers /secrets/clients \
  && groupadd --non-unique --gid 10001 consul \
  && useradd --non-unique --uid 10001 --gid consul --home-dir /consul --shell /usr/sbin/nologin consul \
  && install --directory --owner rostra --group rostra /consul /consul/config \
- && install --directory --owner rostra --group rostra --mode 0700 /consul/data
+ && install --directory --owner rostra --group rostra --mode 0700 /consul/data /secrets/config
 # The base image has no .pyc files, and the root may be read-only. Without them, each start and each health check compiles its imports.
 RUN python -m compileall -q -x '/(site-packages|test|idlelib|tkinter|turtledemo)/' /usr/local/lib/python3.*
 COPY deploy/docker/health.py /opt/health.py

@@ -17,7 +17,7 @@ x-role: &role
     init: {condition: service_completed_successfully}
   restart: unless-stopped
   stop_grace_period: 30s
-  volumes: ["node:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+  volumes: ["node:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
 
 x-flags:
   - &secrets -init-from=/secrets/servers/cluster.json
@@ -27,7 +27,7 @@ x-flags:
   - &data -data-dir=/var/lib/rostra
 
 services:
-  # Writes the secrets once, and gives the roles only the file for servers.
+  # Writes the secrets once, and gives the roles only the files for servers.
   init:
     <<: *confined
     build:
@@ -39,9 +39,13 @@ services:
     command:
       - |
         cd /secrets
-        [ -e admin/cluster.json ] || rostra init admin > /dev/null
+        if [ ! -e admin/cluster.json ]; then
+          rostra init admin > /dev/null
+          echo "disable_kv_key_validation = false" > admin/server.hcl # not on an upgrade: applications may use names with ".."
+        fi
+        [ ! -e admin/server.hcl ] || cmp -s admin/server.hcl config/server.hcl || cp admin/server.hcl config
         cmp -s admin/cluster.json servers/cluster.json || cp admin/cluster.json servers
-    volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers"]
+    volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers", "server-config:/secrets/config"]
   # After the loss of all servers: docker compose run --rm restore PLACE. It restores the backup into the empty volume node, and exits.
   restore:
     <<: *confined
@@ -76,7 +80,7 @@ services:
     <<: *role
     network_mode: host
     command: [catalog, *secrets, *alone, *name, *data, *bind, "-metrics-addr=127.0.0.1:9109"]
-    environment: {ROSTRA_DISABLE_KV_KEY_VALIDATION: "false"}
+    environment: {ROSTRA_CONFIG_DIR: /secrets/config}
   local:
     <<: *role
     command: [local, *secrets, *alone, *name, *data, "-metrics-addr=0.0.0.0:9107"]
@@ -96,4 +100,5 @@ services:
 volumes:
   admin-secrets: {}
   server-secrets: {}
+  server-config: {}
   node: {}

@@ -47,7 +47,6 @@ x-server-settings: &server
   ROSTRA_SERVER: "true"
   ROSTRA_INIT_FROM: /secrets/servers/cluster.json
   ROSTRA_BOOTSTRAP_EXPECT: "3"
-  ROSTRA_DISABLE_KV_KEY_VALIDATION: "false"
   ROSTRA_RETRY_JOIN: gossip-1,gossip-2,gossip-3
   ROSTRA_DATA_DIR: /var/lib/rostra
   ROSTRA_BIND_ADDR: 0.0.0.0
@@ -57,6 +56,7 @@ x-server-settings: &server
   # The gossip containers run the HTTP, TCP and gRPC checks of services that are registered through a gateway replica.
   ROSTRA_EXTERNAL_CHECKS_ENABLED: "true"
   ROSTRA_EXTERNAL_CHECKS_ALLOW: 172.16.0.0/12,192.168.0.0/16,10.88.0.0/15 # the default address pools of Docker and Podman
+  ROSTRA_CONFIG_DIR: /secrets/config
   ROSTRA_CONFIG_FILE: /secrets/servers/runner.hcl
 
 services:
@@ -71,14 +71,18 @@ services:
       - |
         cd /secrets
         umask 077
-        [ -e admin/cluster.json ] || rostra init -servers catalog-1,catalog-2,catalog-3 admin > /dev/null
+        if [ ! -e admin/cluster.json ]; then
+          rostra init -servers catalog-1,catalog-2,catalog-3 admin > /dev/null
+          echo "disable_kv_key_validation = false" > admin/server.hcl # not on an upgrade: applications may use names with ".."
+        fi
+        [ ! -e admin/server.hcl ] || cmp -s admin/server.hcl config/server.hcl || cp admin/server.hcl config
         cmp -s admin/cluster.json servers/cluster.json || cp admin/cluster.json servers
         for n in 1 2 3; do
           [ -s servers/server-$$n.key ] || rostra node key > servers/server-$$n.key
         done
         [ -s admin/runner.token ] || cat /proc/sys/kernel/random/uuid > admin/runner.token
         [ -s servers/runner.hcl ] || echo "external_checks { token = \"$$(cat admin/runner.token)\" }" > servers/runner.hcl
-    volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers"]
+    volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers", "server-config:/secrets/config"]
   # Creates the replica invitation once the cluster has a leader. Unlike a client invitation, it does not grant access to the gossip key.
   invite:
     <<: *script
@@ -123,19 +127,19 @@ services:
       ROSTRA_NODE_NAME: server-1
       ROSTRA_NODE_KEY_FILE: /secrets/servers/server-1.key
     command: [agent, "-roles=gossip,local,gateway", -client=0.0.0.0, "-consensus=consensus-1:8503", "-catalog=catalog-1:8503"]
-    volumes: ["gossip-1:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["gossip-1:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
   consensus-1:
     <<: *role
     hostname: consensus-1
     environment: *server-1
     command: [consensus, "-gossip=gossip-1:8503", "-catalog=catalog-1:8503"]
-    volumes: ["consensus-1:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["consensus-1:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
   catalog-1:
     <<: *role
     hostname: catalog-1
     environment: *server-1
     command: [catalog, "-gossip=gossip-1:8503", "-consensus=consensus-1:8503"]
-    volumes: ["catalog-1:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["catalog-1:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
 
   gossip-2:
     <<: *role
@@ -145,19 +149,19 @@ services:
       ROSTRA_NODE_NAME: server-2
       ROSTRA_NODE_KEY_FILE: /secrets/servers/server-2.key
     command: [agent, "-roles=gossip,local,gateway", -client=0.0.0.0, "-consensus=consensus-2:8503", "-catalog=catalog-2:8503"]
-    volumes: ["gossip-2:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["gossip-2:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
   consensus-2:
     <<: *role
     hostname: consensus-2
     environment: *server-2
     command: [consensus, "-gossip=gossip-2:8503", "-catalog=catalog-2:8503"]
-    volumes: ["consensus-2:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["consensus-2:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
   catalog-2:
     <<: *role
     hostname: catalog-2
     environment: *server-2
     command: [catalog, "-gossip=gossip-2:8503", "-consensus=consensus-2:8503"]
-    volumes: ["catalog-2:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["catalog-2:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
 
   gossip-3:
     <<: *role
@@ -167,19 +171,19 @@ services:
       ROSTRA_NODE_NAME: server-3
       ROSTRA_NODE_KEY_FILE: /secrets/servers/server-3.key
     command: [agent, "-roles=gossip,local,gateway", -client=0.0.0.0, "-consensus=consensus-3:8503", "-catalog=catalog-3:8503"]
-    volumes: ["gossip-3:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["gossip-3:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
   consensus-3:
     <<: *role
     hostname: consensus-3
     environment: *server-3
     command: [consensus, "-gossip=gossip-3:8503", "-catalog=catalog-3:8503"]
-    volumes: ["consensus-3:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["consensus-3:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
   catalog-3:
     <<: *role
     hostname: catalog-3
     environment: *server-3
     command: [catalog, "-gossip=gossip-3:8503", "-consensus=consensus-3:8503"]
-    volumes: ["catalog-3:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["catalog-3:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
 
   gateway:
     <<: *replica
@@ -213,6 +217,7 @@ services:
 volumes:
   admin-secrets: {}
   server-secrets: {}
+  server-config: {}
   replica-secrets: {}
   gossip-1: {}
   gossip-2: {}

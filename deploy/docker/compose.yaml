@@ -20,17 +20,17 @@ x-agent: &agent
 
 x-server: &server
   <<: *agent
+  environment: {ROSTRA_CONFIG_DIR: /secrets/config}
   command:
     - agent
     - -init-from=/secrets/servers/cluster.json
     - -bootstrap-expect=3
-    - -hcl=disable_kv_key_validation=false
     - -data-dir=/var/lib/rostra
     - -bind=0.0.0.0
     - -metrics-addr=0.0.0.0:9107
 
 services:
-  # Writes the secrets once, and gives servers and clients only their own file, including after an export.
+  # Writes the secrets once, and gives servers and clients only their own files, including after an export.
   init:
     <<: *confined
     build:
@@ -43,10 +43,18 @@ services:
     command:
       - |
         cd /secrets
-        [ -e admin/cluster.json ] || rostra init -servers server-1,server-2,server-3 admin > /dev/null
+        if [ ! -e admin/cluster.json ]; then
+          rostra init -servers server-1,server-2,server-3 admin > /dev/null
+          echo "disable_kv_key_validation = false" > admin/server.hcl # not on an upgrade: applications may use names with ".."
+        fi
+        [ ! -e admin/server.hcl ] || cmp -s admin/server.hcl config/server.hcl || cp admin/server.hcl config
         cmp -s admin/cluster.json servers/cluster.json || cp admin/cluster.json servers
         cmp -s admin/invite clients/invite || cp admin/invite clients
-    volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers", "client-secrets:/secrets/clients"]
+    volumes:
+      - admin-secrets:/secrets/admin
+      - server-secrets:/secrets/servers
+      - server-config:/secrets/config
+      - client-secrets:/secrets/clients
   # After the loss of all servers: docker compose run --rm restore PLACE. It restores the backup into the empty volume server-1, and exits.
   restore:
     <<: *confined
@@ -73,15 +81,15 @@ services:
   server-1:
     <<: *server
     hostname: server-1
-    volumes: ["server-1:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["server-1:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
   server-2:
     <<: *server
     hostname: server-2
-    volumes: ["server-2:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["server-2:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
   server-3:
     <<: *server
     hostname: server-3
-    volumes: ["server-3:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+    volumes: ["server-3:/var/lib/rostra", "server-secrets:/secrets/servers:ro", "server-config:/secrets/config:ro"]
   client:
     <<: *agent
     hostname: client
@@ -108,6 +116,7 @@ networks:
 volumes:
   admin-secrets: {}
   server-secrets: {}
+  server-config: {}
   client-secrets: {}
   server-1: {}
   server-2: {}

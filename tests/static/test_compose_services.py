@@ -20,7 +20,11 @@ def test_containers_are_isolated_and_only_load_balancers_publish_ports():
         assert ("ports" in service) == name.endswith("balancer")
         assert all(port.startswith("127.0.0.1:") for port in service.get("ports", ()))
     for name in SERVERS:
-        assert SERVICES[name]["volumes"] == [f"{name}:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+        assert SERVICES[name]["volumes"] == [
+            f"{name}:/var/lib/rostra",
+            "server-secrets:/secrets/servers:ro",
+            "server-config:/secrets/config:ro",
+        ]
     for name in ("gateway", "dns"):
         assert SERVICES[name]["volumes"] == ["replica-secrets:/secrets/clients:ro"]
         assert SERVICES[name].keys().isdisjoint({"hostname", "container_name"})
@@ -36,7 +40,7 @@ def test_secrets_are_written_once_and_each_process_has_valid_settings(tmp_path):
         subprocess.run(["sh", "-ec", script], check=True, timeout=120)
         return {file.read_text() for file in (tmp_path / "servers").iterdir()}
 
-    for name in ("admin", "servers", "clients"):
+    for name in ("admin", "servers", "clients", "config"):
         (tmp_path / name).mkdir()
     secrets = initialize()
     assert len(secrets) == 5

@@ -145,7 +145,7 @@ def test_compose_files_build_once_and_are_closed(file: Path) -> None:
             assert re.findall(r"-(?:bind|metrics-addr)=([0-9.]+)", " ".join(service["command"])) == ["127.0.0.1"] * 2, name
         flag, volume = ("-invite-file=", "client-secrets") if name == "client" else ("-init-from=", "server-secrets")
         assert any(word.startswith(flag) for word in service["command"]), name
-        assert [mount.partition(":")[0] for mount in service["volumes"] if "secrets" in mount] == [volume], name
+        assert [mount.partition(":")[0] for mount in service["volumes"] if "-secrets:" in mount] == [volume], name
         assert all(port.startswith("127.0.0.1:") for port in service.get("ports", ())), name
         assert ("-ui" in service["command"]) == ("127.0.0.1:8500:8500" in service.get("ports", ())), name
 
@@ -170,6 +170,21 @@ def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file
         assert [each for each in warnings if not re.search(r"0\.0\.0\.0:\d+ (answers without|is not encrypted)|only server", each)] == [], (
             name
         )
+
+
+@pytest.mark.parametrize("is_upgrade", [False, True])
+@pytest.mark.parametrize("file", [*CLUSTERS, SPLIT], ids=lambda path: path.name)
+def test_compose_validates_key_names_only_in_new_clusters(file, is_upgrade, tmp_path):
+    services = documents(file)[0]["services"]
+    for name in ("admin", "servers", "clients", "config"):
+        (tmp_path / name).mkdir()
+    if is_upgrade:
+        init.run(["-servers=server-1,server-2,server-3", str(tmp_path / "admin")])
+    script = services["init"]["command"][0].replace("/secrets", str(tmp_path)).replace("$$", "$")
+    subprocess.run(["sh", "-ec", f'rostra() {{ "{sys.executable}" -m rostra "$@"; }}\n{script}'], check=True, timeout=120)
+    [folder] = {service["environment"]["ROSTRA_CONFIG_DIR"] for name, service in services.items() if name.startswith(("server", "catalog"))}
+    settings = load(["-dev"], {"ROSTRA_CONFIG_DIR": folder.replace("/secrets", str(tmp_path))}).settings
+    assert settings.limits.disable_kv_key_validation is is_upgrade
 
 
 @pytest.mark.parametrize("role", ["gateway", "dns"])

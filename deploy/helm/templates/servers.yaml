@@ -3,9 +3,13 @@
 {{- $ports := omit (include "rostra.serverPorts" . | fromYaml) "metrics" -}}
 {{ include "rostra.nodeConfig" . }}
 server: true
-{{- /* An upgrade keeps the servers' current setting: applications may rely on key names with "..". */}}
-{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace "rostra-server" | dig "data" "1-chart.json" "" }}
-{{- if and (ne .Values.security "none") (or .Release.IsInstall (contains "disable_kv_key_validation" $installed)) }}
+{{- /*
+Existing servers keep their setting, because applications may rely on key names with "..".
+Without a cluster, as in Argo CD, lookups are empty, and an upgrade looks like an install.
+*/}}
+{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace "rostra-server" }}
+{{- $isNew := and .Release.IsInstall (not $installed) (lookup "v1" "ConfigMap" .Release.Namespace "") }}
+{{- if and (ne .Values.security "none") (or $isNew (dig "data" "1-chart.json" "" $installed | contains "disable_kv_key_validation")) }}
 disable_kv_key_validation: false
 {{- end }}
 {{- if .Values.ipv6 }}

@@ -112,10 +112,11 @@ def test_helm_finds_no_fault_and_the_version_is_this_one() -> None:
 
 
 def test_the_same_values_give_the_same_objects() -> None:
-    """Argo CD renders without a cluster, and again at each look. That counts as an install, which the lookups do not change."""
+    """Argo CD renders without a cluster, and again at each look. That counts as an install, even if it is an upgrade."""
     unsteady = re.compile(r"\{\{[^}]*\b(lookup|rand[A-Z]\w+|uuidv4|now|gen[A-Z]\w+)\b")
     found = [each[0] for file in (CHART / "templates").iterdir() for each in unsteady.finditer(file.read_text())]
-    assert sorted(found) == ["{{- $installed := lookup", "{{- $running := lookup"]
+    assert sorted(each.split()[1] for each in found) == ["$installed", "$isNew", "$running"]
+    assert "disable_kv_key_validation" not in json.dumps(rendered())
     assert rendered() == rendered("--set", "servers.leaveOnScaleDown=true")
 
 
@@ -357,16 +358,14 @@ def test_an_upgrade_from_an_older_chart_keeps_its_values_and_takes_new_ones(api_
         done = helm(*words, *at)
         assert done.returncode == 0, done.stderr
     had_role = "Role/rostra-server" in objects_in(helm("get", "manifest", "rostra", "--revision=1", *at).stdout)
-    as_before = rendered("--is-upgrade", "-n", namespace, labels, f"--set=servers.leaveOnScaleDown={json.dumps(had_role)}")
-    assert "disable_kv_key_validation" not in json.dumps(as_before)
+    as_before = rendered("-n", namespace, labels, f"--set=servers.leaveOnScaleDown={json.dumps(had_role)}")
     assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == as_before
     done = helm("upgrade", "rostra", str(CHART), "--reset-values", labels, *at)
     assert done.returncode == 0, done.stderr
     assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == as_before
     done = helm("upgrade", "rostra", str(CHART), "--reuse-values", REPLICAS, "--set=servers.leaveOnScaleDown=true", *at)
     assert "get service rostra-dns-replica " in done.stdout, done.stderr
-    with_replicas = rendered("--is-upgrade", "-n", namespace, labels, REPLICAS, "--set=servers.leaveOnScaleDown=true")
-    assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == with_replicas
+    assert objects_in(helm("get", "manifest", "rostra", *at).stdout) == rendered("-n", namespace, labels, REPLICAS)
 
 
 def test_a_new_installation_validates_key_names_and_its_upgrades_keep_that(api_server):
