@@ -129,12 +129,13 @@ class Machine:
         return self
 
     def serves(self) -> Machine:
-        """Waits until the agent has registered its node, and answers DNS, both with its own token."""
+        """Waits until the agent has registered its node and answers DNS, both with its own token, and the leader has added its check."""
         self.api.act_for(self.site.token)
 
         def is_ready() -> bool:
             node = self.api.get(f"/v1/catalog/node/{self.name}").json()["Node"]
-            return bool(node["Meta"]) and self.dns.addresses(f"{self.name}.node.consul") == [self.host]
+            has_check = "serfHealth" in self.api.get(f"/v1/health/node/{self.name}").text
+            return bool(node["Meta"]) and has_check and self.dns.addresses(f"{self.name}.node.consul") == [self.host]
 
         try:
             eventually(lambda: self.api.put("/v1/kv/serves").is_success and is_ready(), SOON_S, f"{self.name} serves")
