@@ -273,6 +273,7 @@ async def test_node_remove_can_revoke_a_newer_invitation(world):
 
 
 async def test_frequent_reports_cost_one_write_and_no_backup(world):
+    await world.until(lambda: token_of(world, "n1").membership is not None)  # this background write also changes the digest
     invitation, tokens = await invite(world), tables(world).tokens
     without_link = tokens.credentials_digest
     record = await admit(world, invitation)
