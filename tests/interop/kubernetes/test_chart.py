@@ -21,7 +21,7 @@ from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.common.kubernetes.stateful_set import is_scaled_away
 from rostra.version import VERSION
-from tests.interop.kubernetes.api_server import ADMIN, ApiServer
+from tests.interop.kubernetes.api_server import ADMIN, READER, ApiServer
 from tests.interop.kubernetes.chart import CHART, NAMESPACE, REPLICAS, SERVERS, Objects, helm, objects_in, pods_in, rendered, started
 from tests.process.harness.program import this_rostra
 from tests.support.waiting import eventually
@@ -369,9 +369,23 @@ def test_an_upgrade_from_an_older_chart_keeps_its_values_and_takes_new_ones(api_
 
 
 def test_a_new_installation_validates_key_names_and_its_upgrades_keep_that(api_server):
-    at = ("-n", "chart-key-names", "--kubeconfig", api_server.kubeconfig({"token": ADMIN}))
+    """The installer may list only Secrets, in which Helm stores releases."""
+    namespace = "chart-key-names"
+    api_server.create("/api/v1/namespaces", namespace)
+    api_server.create(f"/api/v1/namespaces/{namespace}/configmaps", "kube-root-ca.crt")  # no controller runs here
+    rbac = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}"
+    rules = [
+        {"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "create", "update", "patch"]},
+        {"apiGroups": [""], "resources": ["secrets"], "verbs": ["list"]},
+    ]
+    api_server.create(f"{rbac}/roles", "helm", rules=rules)
+    api_server.create(
+        f"{rbac}/rolebindings", "helm", roleRef={"kind": "Role", "name": "helm"}, subjects=[{"kind": "User", "name": "reader"}]
+    )
+    at = ("-n", namespace, "--kubeconfig", api_server.kubeconfig({"token": READER}))
+    eventually(lambda: helm("list", *at).returncode == 0, 20, "the role applies")
     for command in ("install", "upgrade"):
-        done = helm(command, "rostra", str(CHART), "--create-namespace", *at)
+        done = helm(command, "rostra", str(CHART), *at)
         assert done.returncode == 0, done.stderr
         files = objects_in(helm("get", "manifest", "rostra", *at).stdout)["ConfigMap/rostra-server"]["data"]
         assert json.loads(files["1-chart.json"])["disable_kv_key_validation"] is False
