@@ -34,19 +34,24 @@ def reflection_handlers(services: Iterable[str], served: Container[str] | None =
     def describe(file: FileDescriptor) -> bytes:
         return file.serialized_pb if served is None or file.package != "rostra.v1" else _only_served(file, served)
 
-    async def answer(requests: AsyncIterator[ServerReflectionRequest], context: Any) -> AsyncIterator[ServerReflectionResponse]:
+    async def answer(requests: AsyncIterator[ServerReflectionRequest | None], context: Any) -> AsyncIterator[ServerReflectionResponse]:
         async for request in requests:
             yield _answer(request, names, describe)
 
-    codec = ServerReflectionRequest.FromString, ServerReflectionResponse.SerializeToString
+    codec = _decode, ServerReflectionResponse.SerializeToString
     methods: dict[str, Any] = {"ServerReflectionInfo": grpc.stream_stream_rpc_method_handler(answer, *codec)}
     return [grpc.method_handlers_generic_handler(service, methods) for service in SERVICES]
 
 
+def _decode(data: bytes) -> ServerReflectionRequest | None:
+    """Returns None for a request that is longer than any name. The response would repeat it."""
+    return ServerReflectionRequest.FromString(data) if len(data) <= WINDOW_BYTES else None
+
+
 def _answer(
-    request: ServerReflectionRequest, services: Sequence[str], describe: Callable[[FileDescriptor], bytes]
+    request: ServerReflectionRequest | None, services: Sequence[str], describe: Callable[[FileDescriptor], bytes]
 ) -> ServerReflectionResponse:
-    if request.ByteSize() > WINDOW_BYTES:  # no name is that long, and the response would repeat it
+    if request is None:
         return _refused(ServerReflectionResponse(), grpc.StatusCode.INVALID_ARGUMENT)
     answer = ServerReflectionResponse(original_request=request)
     file = None

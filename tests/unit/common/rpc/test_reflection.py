@@ -32,7 +32,7 @@ async def ask(service: str = V1, **question: Any) -> Any:
 
     (sent,) = [handler.response_serializer(each) async for each in handler.stream_stream(requests(), None)]
     answer = reflection_pb2.ServerReflectionResponse.FromString(sent)
-    assert answer.original_request == request
+    assert answer.original_request == (request if request.ByteSize() <= 16 * 1024 else type(request)())  # a long one is not repeated
     return answer
 
 
@@ -97,6 +97,7 @@ async def test_a_type_has_no_extensions() -> None:
         ({"all_extension_numbers_of_type": "none\0"}, grpc.StatusCode.NOT_FOUND),
         ({"file_containing_extension": {"containing_type": "rostra.v1.Node", "extension_number": 1}}, grpc.StatusCode.NOT_FOUND),
         ({}, grpc.StatusCode.INVALID_ARGUMENT),
+        ({"file_by_filename": "a" * 20_000}, grpc.StatusCode.INVALID_ARGUMENT),
     ],
 )
 async def test_a_question_without_an_answer_gets_an_error_message(question: dict[str, Any], code: grpc.StatusCode) -> None:
