@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import re
+import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -67,13 +68,13 @@ def bounded_memory(node):
     assert max(growth) < MAX_GROWTH_MB, growth
 
 
-def burst(port, calls, path=PUT, *, connections=8, token=""):
+def burst(port, calls, path=PUT, *, connections=8, token="", timeout_s=None):
     """Returns the status codes of concurrent large calls."""
     with contextlib.ExitStack() as stack:
         options = [("grpc.use_local_subchannel_pool", 1)]
         channels = [stack.enter_context(grpc.insecure_channel(f"{HOST}:{port}", options)) for _ in range(connections)]
         methods = [channel.unary_unary(path) for channel in channels] * (calls // connections)
-        futures = [method.future(LARGE, timeout=stretched(120), metadata=[("x-consul-token", token)]) for method in methods]
+        futures = [method.future(LARGE, timeout=timeout_s or stretched(120), metadata=[("x-consul-token", token)]) for method in methods]
         return {future.code().name for future in futures}
 
 
@@ -184,6 +185,18 @@ def test_large_calls_without_permission_take_bounded_memory(tmp_path, layout, ca
             for path in ("rostra.v1.CatalogStreamService/Write", "grpc.health.v1.Health/Watch", "rostra.v1.KeyValueService/Missing"):
                 assert "OK" not in burst(port, 32, f"/{path}")
             burst(port, 32, "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo")
+
+
+@pytest.mark.parametrize("method", ["CatalogStreamService/Write", "SnapshotService/SaveSnapshot", "KeyValueService/PutKey"])
+def test_large_calls_take_bounded_memory_while_the_catalog_hangs(tmp_path, method):
+    with running(six_processes(tmp_path, ACL)) as node, bounded_memory(node):
+        for port in (node.ports.grpc, node.ports.server):
+            node.running["catalog"].send(signal.SIGSTOP)
+            try:
+                assert burst(port, 32, f"/rostra.v1.{method}", timeout_s=6) <= {"DEADLINE_EXCEEDED", "UNAVAILABLE", "UNKNOWN"}
+            finally:
+                node.running["catalog"].send(signal.SIGCONT)
+            eventually(lambda: node.api.put("/v1/kv/alive", "yes").is_success, 20, "writes work again")
 
 
 @pytest.mark.ci

@@ -16,6 +16,7 @@ import grpc
 from grpc import aio
 
 from rostra.common.rpc.caller import peer_address, token_in
+from rostra.common.rpc.handlers import SMALL_REQUEST_BYTES
 from rostra.common.rpc.long_calls import forwarded_wait_s
 from rostra.common.rpc.status import drop_tracebacks
 from rostra.common.rpc.wrapping import refuse
@@ -29,7 +30,8 @@ TURNS: Final = {"connection": 1, "caller": 1, "port": 2}
 """Concurrent turns. A caller is a valid token, or else a host. Each level queues fairly for the next. The largest request
 takes about 50 MB while it is decoded."""
 IDLE_S: Final = 0.25
-"""The longest turn of a call that may be idle by design: a blocking read, or a stream."""
+"""The longest turn of a call that may be idle by design: a blocking read, or a stream. No such call starts with more than
+``SMALL_REQUEST_BYTES``."""
 LOOK_UP_S: Final = 1.0
 
 
@@ -48,14 +50,21 @@ class _Turn:
 
     def __init__(self) -> None:
         self.held: list[asyncio.Semaphore] = []
+        self.has_request = False
+        self._timer: asyncio.TimerHandle | None = None
 
     def end(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
         while self.held:
             self.held.pop().release()
 
-    def end_soon(self) -> None:
+    def end_after(self, seconds: float) -> None:
+        """Replaces any earlier time limit."""
+        if self._timer is not None:
+            self._timer.cancel()
         if self.held:
-            asyncio.get_running_loop().call_later(IDLE_S, self.end)
+            self._timer = asyncio.get_running_loop().call_later(seconds, self.end)
 
 
 class Intake(grpc.GenericRpcHandler):
@@ -79,20 +88,20 @@ class Intake(grpc.GenericRpcHandler):
         """Returns the handler for one call. It is declared to take a stream, so that gRPC leaves the reading to it."""
         turn = _Turn()
 
+        def decode(data: bytes) -> Any:
+            if not turn.has_request:
+                turn.has_request = True
+                self._limit(turn, path, data, is_stream=handler.response_streaming)
+            return handler.request_deserializer(data) if handler.request_deserializer else data
+
         async def read_request(context: Any) -> Any:
             await self._wait(turn, secret, context)
-            data = await self._read(path, turn, context)
-            if len(data) <= WINDOW_BYTES:
-                turn.end()
-            elif handler.response_streaming or (path.startswith("/rostra.v1.") and forwarded_wait_s(path, data)):
-                turn.end_soon()
-            return handler.request_deserializer(data) if handler.request_deserializer else data
+            return decode(await self._read(path, turn, context))
 
         async def read_stream(requests: Any, context: Any) -> AsyncIterator[Any]:
             await self._wait(turn, secret, context)
-            turn.end_soon()
+            turn.end_after(IDLE_S)
             async for request in requests:
-                turn.end()
                 yield request
 
         async def unary(_: Any, context: Any) -> Any:
@@ -109,6 +118,8 @@ class Intake(grpc.GenericRpcHandler):
                     messages = handler.unary_stream(await read_request(context), context)
                 async with aclosing(messages):
                     async for message in messages:
+                        if turn.has_request:
+                            turn.end()
                         yield message
             except aio.AbortError as error:
                 drop_tracebacks(error)  # as in ``end_call``, but a stream may take several turns of the loop to end
@@ -118,8 +129,16 @@ class Intake(grpc.GenericRpcHandler):
 
         if handler.unary_unary:
             return grpc.stream_unary_rpc_method_handler(unary, None, handler.response_serializer)
-        decode = handler.request_deserializer if handler.request_streaming else None
-        return grpc.stream_stream_rpc_method_handler(stream, decode, handler.response_serializer)
+        return grpc.stream_stream_rpc_method_handler(stream, decode if handler.request_streaming else None, handler.response_serializer)
+
+    def _limit(self, turn: _Turn, path: str, request: bytes, *, is_stream: bool) -> None:
+        """Limits how long the first request of a call keeps its turn without a response."""
+        if len(request) <= WINDOW_BYTES:
+            turn.end()
+        elif is_stream:
+            turn.end_after(IDLE_S if len(request) <= SMALL_REQUEST_BYTES else self._timeout_s)
+        elif path.startswith("/rostra.v1.") and forwarded_wait_s(path, request):
+            turn.end_after(IDLE_S)
 
     async def _wait(self, turn: _Turn, secret: str, context: Any) -> None:
         """Waits for a turn. A token is looked up only if its call would have to wait."""

@@ -10,12 +10,14 @@ from grpc import aio
 
 from rostra.common.rpc.caller import TOKEN_KEY
 from rostra.common.rpc.doors import Door, PortLimits
-from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.handlers import SMALL_REQUEST_BYTES, Handlers
 from rostra.common.rpc.intake import WINDOW_BYTES
 from rostra.errors import UnknownToken
 from tests.support.ports import free_port
 
 LARGE = bytes(WINDOW_BYTES + 1)
+HUGE = bytes(SMALL_REQUEST_BYTES + 1)
+streams = pytest.mark.parametrize("path", ["/t.T/Watch", "/t.T/Exchange"])
 
 
 class Senders:
@@ -34,7 +36,12 @@ class Senders:
 
 
 @pytest.fixture
-async def port():
+def timeout_s():
+    return 1.0
+
+
+@pytest.fixture
+async def port(timeout_s):
     address, senders, arrived, release = f"127.0.0.1:{free_port()}", Senders(), asyncio.Queue(), asyncio.Event()
 
     async def hold(request, context):
@@ -47,8 +54,21 @@ async def port():
         async for request in requests:
             yield request
 
-    methods = {"/t.T/Hold": grpc.unary_unary_rpc_method_handler(hold), "/t.T/Echo": grpc.stream_stream_rpc_method_handler(echo)}
-    door = Door("port", [address], Handlers(methods), {}, limits=PortLimits("grpc", 1.0, senders))
+    async def watch(request, context):
+        yield await hold(request, context)
+        await asyncio.Future()
+
+    async def exchange(requests, context):
+        yield await hold(b"".join([each async for each in requests]), context)
+        await asyncio.Future()
+
+    methods = {
+        "/t.T/Hold": grpc.unary_unary_rpc_method_handler(hold),
+        "/t.T/Echo": grpc.stream_stream_rpc_method_handler(echo),
+        "/t.T/Watch": grpc.unary_stream_rpc_method_handler(watch),
+        "/t.T/Exchange": grpc.stream_stream_rpc_method_handler(exchange),
+    }
+    door = Door("port", [address], Handlers(methods), {}, limits=PortLimits("grpc", timeout_s, senders))
     async with AsyncExitStack() as stack:
         await door.start()
         stack.push_async_callback(door.stop)
@@ -91,6 +111,31 @@ async def test_an_idle_stream_gives_up_its_turn_and_stays_open(port):
     assert await port.call(b"next") == b"done"
     await idle.write(b"late")
     assert await idle.read() == b"late"
+
+
+@streams
+@pytest.mark.parametrize("timeout_s", [3600])
+async def test_a_stream_with_a_huge_request_keeps_its_turn_until_its_first_response(port, path, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("rostra.common.rpc.intake.IDLE_S", 3600 if "Exchange" in path else 0)  # the request arrives within its turn
+        stream = port.channel.unary_stream(path)(HUGE, wait_for_ready=True)
+        await port.arrived.get()
+    waiting = port.call(b"next")
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(port.arrived.get(), 0.5)
+    port.release.set()
+    assert await stream.read() == await waiting == b"done"
+
+
+@streams
+@pytest.mark.parametrize(("data", "timeout_s"), [(LARGE, 3600), (HUGE, 1.0)], ids=["large", "huge"])
+async def test_an_unanswered_stream_gives_up_its_turn_and_stays_open(port, path, data):
+    stream = port.channel.unary_stream(path)(data, wait_for_ready=True)
+    await port.arrived.get()
+    waiting = port.call(b"next")
+    assert await port.arrived.get() == b"next"
+    port.release.set()
+    assert await stream.read() == await waiting == b"done"
 
 
 async def test_a_cancelled_or_empty_call_gives_up_its_turn(port):
