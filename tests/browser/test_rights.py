@@ -99,7 +99,10 @@ VISIT = """async ([address, own]) => {
   const pause = () => new Promise((resolve) => setTimeout(resolve, 5));
   // Each drawing may ask new questions. The page is complete when one asks none.
   for (let quiet = 0; quiet < 2; quiet++) {
-    for (const folded of document.querySelectorAll("details")) folded.open = true;
+    for (let folded; (folded = document.querySelector("details:not([open])")); ) {
+      folded.open = true;
+      await new Promise((resolve) => folded.addEventListener("toggle", resolve, { once: true })); // timers may run before this event
+    }
     const before = begun; // a request may begin and end within the pause
     $app.draw();
     await pause();
