@@ -188,12 +188,15 @@ def test_large_calls_without_permission_take_bounded_memory(tmp_path, layout, ca
 
 
 @pytest.mark.parametrize("method", ["CatalogStreamService/Write", "SnapshotService/SaveSnapshot", "KeyValueService/PutKey"])
-def test_large_calls_take_bounded_memory_while_the_catalog_hangs(tmp_path, method):
+@pytest.mark.parametrize("rounds", [1, 20], ids=["patient", "abandoned"])
+def test_large_calls_take_bounded_memory_while_the_catalog_hangs(tmp_path, method, rounds):
     with running(six_processes(tmp_path, ACL)) as node, bounded_memory(node):
         for port in (node.ports.grpc, node.ports.server):
             node.running["catalog"].send(signal.SIGSTOP)
             try:
-                assert burst(port, 32, f"/rostra.v1.{method}", timeout_s=6) <= {"DEADLINE_EXCEEDED", "UNAVAILABLE", "UNKNOWN"}
+                for _ in range(rounds):
+                    codes = burst(port, 32 // rounds, f"/rostra.v1.{method}", connections=1, timeout_s=6 / rounds)
+                    assert codes <= {"DEADLINE_EXCEEDED", "UNAVAILABLE", "UNKNOWN"}
             finally:
                 node.running["catalog"].send(signal.SIGCONT)
             eventually(lambda: node.api.put("/v1/kv/alive", "yes").is_success, 20, "writes work again")

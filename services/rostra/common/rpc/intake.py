@@ -7,6 +7,7 @@ the other requests at their clients. A caller that may write keys is exempt: it 
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator, Hashable, Sequence
 from contextlib import aclosing, suppress
 from typing import Any, Final, Protocol
@@ -33,6 +34,7 @@ IDLE_S: Final = 0.25
 """The longest turn of a call that may be idle by design: a blocking read, or a stream. No such call starts with more than
 ``SMALL_REQUEST_BYTES``."""
 LOOK_UP_S: Final = 1.0
+UNANSWERED: Final = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNKNOWN)
 
 
 class Senders(Protocol):
@@ -50,7 +52,7 @@ class _Turn:
 
     def __init__(self) -> None:
         self.held: list[asyncio.Semaphore] = []
-        self.has_request = False
+        self.request_bytes: int | None = None
         self._timer: asyncio.TimerHandle | None = None
 
     def end(self) -> None:
@@ -89,8 +91,8 @@ class Intake(grpc.GenericRpcHandler):
         turn = _Turn()
 
         def decode(data: bytes) -> Any:
-            if not turn.has_request:
-                turn.has_request = True
+            if turn.request_bytes is None:
+                turn.request_bytes = len(data)
                 self._limit(turn, path, data, is_stream=handler.response_streaming)
             return handler.request_deserializer(data) if handler.request_deserializer else data
 
@@ -108,7 +110,7 @@ class Intake(grpc.GenericRpcHandler):
             try:
                 return await handler.unary_unary(await read_request(context), context)
             finally:
-                turn.end()
+                self._finish(turn, context, sys.exception())
 
         async def stream(requests: Any, context: Any) -> AsyncIterator[Any]:
             try:
@@ -118,14 +120,14 @@ class Intake(grpc.GenericRpcHandler):
                     messages = handler.unary_stream(await read_request(context), context)
                 async with aclosing(messages):
                     async for message in messages:
-                        if turn.has_request:
+                        if turn.request_bytes is not None:
                             turn.end()
                         yield message
             except aio.AbortError as error:
                 drop_tracebacks(error)  # as in ``end_call``, but a stream may take several turns of the loop to end
                 raise
             finally:
-                turn.end()
+                self._finish(turn, context, sys.exception())
 
         if handler.unary_unary:
             return grpc.stream_unary_rpc_method_handler(unary, None, handler.response_serializer)
@@ -139,6 +141,13 @@ class Intake(grpc.GenericRpcHandler):
             turn.end_after(IDLE_S if len(request) <= SMALL_REQUEST_BYTES else self._timeout_s)
         elif path.startswith("/rostra.v1.") and forwarded_wait_s(path, request):
             turn.end_after(IDLE_S)
+
+    def _finish(self, turn: _Turn, context: Any, error: BaseException | None) -> None:
+        """Ends the turn of a finished call. gRPC does not free an abandoned request at once, so a very large one keeps its turn."""
+        if (turn.request_bytes or 0) > SMALL_REQUEST_BYTES and (isinstance(error, asyncio.CancelledError) or context.code() in UNANSWERED):
+            turn.end_after(self._timeout_s)
+        else:
+            turn.end()
 
     async def _wait(self, turn: _Turn, secret: str, context: Any) -> None:
         """Waits for a turn. A token is looked up only if its call would have to wait."""

@@ -138,8 +138,9 @@ async def test_an_unanswered_stream_gives_up_its_turn_and_stays_open(port, path,
     assert await stream.read() == await waiting == b"done"
 
 
-async def test_a_cancelled_or_empty_call_gives_up_its_turn(port):
-    cancelled = port.call(LARGE)
+@pytest.mark.parametrize(("data", "timeout_s"), [(LARGE, 3600), (HUGE, 1.0)], ids=["large", "huge"])
+async def test_a_cancelled_or_empty_call_gives_up_its_turn(port, data):
+    cancelled = port.call(data)
     await port.arrived.get()
     cancelled.cancel()
     assert await port.channel.stream_unary("/t.T/Hold")(iter(())).code() is grpc.StatusCode.INVALID_ARGUMENT
