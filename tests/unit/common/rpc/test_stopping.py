@@ -77,5 +77,5 @@ async def test_a_cancelled_stop_closes_the_door_and_can_be_repeated(stubborn: St
     while stopping.cancel():
         await asyncio.wait([stopping], timeout=0)
     assert await stubborn.call.code() == grpc.StatusCode.UNAVAILABLE
-    assert not stubborn.socket.exists()
+    await until(lambda: not stubborn.socket.exists())  # a cancelled stop does not wait for the thread that closes the listener
     await stubborn.door.stop()
