@@ -1,6 +1,6 @@
 """The version. ``pyproject.toml``, ``rostra version``, the gossip tag ``build`` and the banner all read it here."""
 
-VERSION = "0.9.0"
+VERSION = "0.10.0"
 
 COMMAND_LEVEL = 7
 """The newest level of commands in the replicated log that this version understands (docs/design/versions.md)."""
@@ -18,3 +18,8 @@ def as_consul(version: str) -> str:
 def own_version(named: str) -> str:
     """The version of rostra in a version of the HTTP API. Any other text is returned as it is."""
     return named.partition("+rostra.")[2] or named
+
+
+def version_order(version: str) -> list[tuple[int, str]]:
+    """Returns a sort key that puts 0.10 after 0.9. It accepts any text."""
+    return [(len(part), part) for part in version.split(".")]

@@ -17,6 +17,7 @@ from rostra.cli.output import GAP, complain, print_json, print_table, print_text
 from rostra.common.first_use import REPLACED
 from rostra.common.terminal import width
 from rostra.errors import Unavailable
+from rostra.version import version_order
 
 TIMEOUT_S: Final = 15.0
 """The agent takes up to 7 s to look the token up, and 5 s for its verdicts."""
@@ -180,7 +181,7 @@ def _with_both_labels(rows: Rows, renamed: Sequence[tuple[str, int, Rows]]) -> s
 
 def _show_replicas(replicas: Sequence[Mapping[str, Any]], now_ms: int) -> None:
     rows = [("Replica", "State", "Last report", "Address", "Version")]
-    failed_first = sorted(replicas, key=lambda each: (each["state"] == "reporting", each.get("version", "")))
+    failed_first = sorted(replicas, key=lambda each: (each["state"] == "reporting", version_order(each.get("version", ""))))
     for each in failed_first[:MOST_REPLICAS]:
         age_s = max(0, now_ms - each["reported_ms"]) // 1000
         age = f"{age_s} s ago" if age_s < 120 else f"{age_s // 60} min ago"
