@@ -27,7 +27,7 @@ docs/guides/use/python.md has more.
 ``following``   copies that a watch keeps up to date, for ``choose`` and ``keys.settings``
 ``watching``    blocking queries
 ``http``        requests, and which of them are tried again
-``pool``        connections that are kept; ``connection`` is one of them
+``pool``        connections that are kept; ``connection`` is one of them; ``forks`` leaves them to the parent process
 ``settings``    address, token and TLS, also of the commands
 """
 

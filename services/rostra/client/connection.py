@@ -8,7 +8,9 @@ import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self, TypeVar
+from weakref import WeakSet
 
+from rostra.client import forks
 from rostra.client.errors import BadAnswer
 from rostra.client.settings import Settings
 from rostra.connecting.streams import open_streams
@@ -69,6 +71,7 @@ class Connection:
         name = writer.get_extra_info("sockname")
         self.local_address: str = name[0].partition("%")[0] if isinstance(name, tuple) else ""
         """The IP address of this end; empty for a unix socket."""
+        _ALL.add(self)
 
     @classmethod
     async def open(cls, settings: Settings, tls: Any) -> Self:
@@ -85,7 +88,14 @@ class Connection:
     def close(self) -> None:
         """At once: no answer is awaited, nor the end of TLS."""
         self._is_kept = False
+        _ALL.discard(self)
         self._writer.transport.abort()
+
+    def leave_to_parent(self) -> None:
+        """Makes the connection unusable in a forked child, without any effect on the parent."""
+        self._is_kept = False
+        if not self._writer.is_closing() and (inherited := self._writer.get_extra_info("socket")) is not None:
+            forks.disconnect(inherited.fileno())
 
     async def exchange(self, method: str, target: str, headers: Mapping[str, str], body: bytes, answer_size_max: int) -> Answer:
         """Sends the request and returns its whole answer."""
@@ -144,6 +154,15 @@ class Connection:
             return (await self._reader.readuntil(b"\r\n"))[:-2]
         except asyncio.LimitOverrunError:
             raise BadAnswer("a line of the answer is too long") from None
+
+
+def _leave_all_to_parent() -> None:
+    while _ALL:
+        _ALL.pop().leave_to_parent()
+
+
+_ALL: Final[WeakSet[Connection]] = WeakSet()
+forks.in_child(_leave_all_to_parent)
 
 
 def _size(text: str, base: int, size_max: int) -> int:

@@ -6,13 +6,13 @@ A forked child has no such thread. It starts its own with its first call, and le
 from __future__ import annotations
 
 import asyncio
-import os
+import selectors
 import sys
 import threading
 from collections.abc import Coroutine
 from typing import Any, Final, TypeVar
 
-from rostra.client import threads
+from rostra.client import forks, threads
 
 CLEANUP_S: Final = 10.0
 """For what an interrupted call has to undo, such as a lock that it was about to take."""
@@ -21,6 +21,7 @@ Result = TypeVar("Result")
 
 _starting = threading.Lock()
 _loop: asyncio.AbstractEventLoop | None = None
+_selector: selectors.BaseSelector | None = None
 
 
 def run(work: Coroutine[Any, Any, Result]) -> Result:
@@ -47,19 +48,30 @@ def _running_loop() -> asyncio.AbstractEventLoop:
     global _loop
     with _starting:
         if _loop is None:
-            _loop = asyncio.new_event_loop()
+            _loop = _new_loop()
             threads.start(_loop.run_forever, "rostra.client")
         return _loop
+
+
+def _new_loop() -> asyncio.AbstractEventLoop:
+    global _selector
+    if sys.platform == "win32":
+        return asyncio.new_event_loop()
+    _selector = selectors.DefaultSelector()
+    return asyncio.SelectorEventLoop(_selector)
 
 
 def _forget() -> None:
     """In a forked child. The old loop is kept, because the collector would complain of its unfinished tasks."""
     global _starting, _loop
     _starting = threading.Lock()
-    _abandoned.append(_loop)
+    if _loop is not None and _selector is not None:
+        _loop.stop()  # under gevent, its thread survives the fork, and would take the parent's wake-ups
+        for key in _selector.get_map().values():
+            forks.disconnect(key.fd)
+        _abandoned.append(_loop)
     _loop = None
 
 
-_abandoned: list[asyncio.AbstractEventLoop | None] = []
-if sys.platform != "win32":
-    os.register_at_fork(after_in_child=_forget)
+_abandoned: list[asyncio.AbstractEventLoop] = []
+forks.in_child(_forget)
