@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import os
 
+from rostra.common.environment import initial_environment, set_own_variable
 from rostra.common.first_use import import_only, pin_version
 from rostra.common.system import disable_grpc_fork_handlers
 
 # Must be set before the import of grpc: its C core would print errors that rostra reports itself, in one line.
-os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+set_own_variable("GRPC_VERBOSITY", "NONE")
 # The default resolver, c-ares, merges lines of /etc/hosts that share an alias, and can return the address of another host.
-os.environ.setdefault("GRPC_DNS_RESOLVER", "native")
+set_own_variable("GRPC_DNS_RESOLVER", "native")
 disable_grpc_fork_handlers()
 # The rest of this library is an HTTP server and client, which take 3 MB.
 import_only("prometheus_client", "core", "gc_collector", "platform_collector", "process_collector")
@@ -124,7 +125,7 @@ def _restart(argv: Sequence[str], role: str | None, manager: Manager) -> int:
         hold_signals()  # the new program would inherit that they are ignored
         command = [sys.executable, "-P", "-m", "rostra.cli", role or "agent", *argv]
         QUEUE.flush()
-        os.execv(command[0], command)  # noqa: S606
+        os.execve(command[0], command, initial_environment())  # noqa: S606
     return EXIT_FAILED
 
 

@@ -17,6 +17,7 @@ from typing import Final
 
 from rostra.agent.workers import PARENT_VARIABLE
 from rostra.cli import exits
+from rostra.common.environment import child_environment
 from rostra.common.telemetry.log_queue import StreamSink, Writer, plain_notice
 
 STOP_LIMIT_S: Final = 20.0
@@ -60,7 +61,7 @@ class ProcessGroup:
         """Starts ``rostra`` with these arguments."""
         self._running[name] = process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-P", "-m", "rostra.cli", *arguments),
-            env={**os.environ, PARENT_VARIABLE: str(os.getpid())},
+            env={**child_environment(), PARENT_VARIABLE: str(os.getpid())},
             stdin=asyncio.subprocess.DEVNULL,
             stdout=output,
             stderr=asyncio.subprocess.STDOUT,

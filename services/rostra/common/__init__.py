@@ -19,6 +19,7 @@ Packages, each of which imports only those above it:
 Single modules:
 
 ``dns_config``      the DNS settings, for the configuration and the DNS service
+``environment``     the agent's own variables, which its child programs do not inherit
 ``hints``           numbers in shared memory, which save calls between the processes of a host
 ``listening``       binds sockets; ``accepting`` takes their connections, within ``port_budgets``
 ``sending``         detects a client that has stopped reading

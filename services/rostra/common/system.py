@@ -14,6 +14,8 @@ import time
 from collections.abc import Iterator
 from typing import Final
 
+from rostra.common.environment import set_own_variable
+
 IS_MACOS: Final[bool] = sys.platform == "darwin"
 RUNS_AGENTS: Final[bool] = sys.platform in ("linux", "darwin")
 
@@ -76,7 +78,7 @@ def disable_grpc_fork_handlers() -> None:
     """Must be called before grpc is imported. On macOS, ``subprocess`` uses fork instead of vfork. That runs gRPC's fork handlers, which
     can abort the child."""
     if IS_MACOS:
-        os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
+        set_own_variable("GRPC_ENABLE_FORK_SUPPORT", "0", overrides=True)
 
 
 def terminate_with_parent(parent: int) -> None:

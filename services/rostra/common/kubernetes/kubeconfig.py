@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from rostra.common.client_tls import client_context
+from rostra.common.environment import child_environment
 from rostra.common.memory_files import memory_file
 from rostra.common.model.addresses import host_port
 from rostra.errors import Unavailable
@@ -125,7 +126,12 @@ def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any]
     command = [program, *(plugin.get("args") or ())]
     try:
         done = subprocess.run(  # noqa: S603
-            command, env=os.environ | variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False, timeout=PLUGIN_TIMEOUT_S
+            command,
+            env=child_environment() | variables,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            check=False,
+            timeout=PLUGIN_TIMEOUT_S,
         )
     except subprocess.TimeoutExpired:
         raise Unavailable(f"the credential plugin {program} did not end within {PLUGIN_TIMEOUT_S:g} s") from None

@@ -16,6 +16,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from rostra.common.environment import child_environment
 from rostra.common.http_exchange import Tail
 from rostra.common.process_limits import start_program
 
@@ -57,7 +58,7 @@ class Command:
                     stdin=_feed(stdin, ours, theirs) if stdin else subprocess.DEVNULL,
                     stdout=outputs[0].theirs,
                     stderr=outputs[-1].theirs,
-                    env={**os.environ, **variables} if variables else None,
+                    env={**child_environment(), **variables},
                     start_new_session=True,
                 )
             ended = end_of(process)

@@ -1,0 +1,30 @@
+"""Keeps the variables that the agent sets for its own libraries away from the programs that it starts."""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+INTERNAL_PREFIX: Final = "_ROSTRA_"
+"""Marks the variables that one process of rostra sets for another."""
+
+_originals: Final[dict[tuple[str, str], str | None]] = {}
+"""The operator's value for each name and value that the agent has set; None if there was none."""
+
+
+def set_own_variable(name: str, value: str, *, overrides: bool = False) -> None:
+    """Sets a variable for this process only. The operator's value takes precedence, unless ``overrides`` is set."""
+    if overrides or name not in os.environ:
+        _originals.setdefault((name, value), os.environ.get(name))
+        os.environ[name] = value
+
+
+def initial_environment() -> dict[str, str]:
+    """Returns the environment for a restart of this process."""
+    restored = {name: _originals.get((name, value), value) for name, value in os.environ.items()}
+    return {name: value for name, value in restored.items() if value is not None}
+
+
+def child_environment() -> dict[str, str]:
+    """Returns the operator's environment."""
+    return {name: value for name, value in initial_environment().items() if not name.startswith(INTERNAL_PREFIX)}
