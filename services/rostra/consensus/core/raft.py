@@ -410,17 +410,28 @@ class Core:
             case ChangeAction.ADD_LEARNER:
                 return self.configuration.with_learner(member)
             case ChangeAction.REMOVE:
-                return self.configuration.without(member.id)
+                changed = self.configuration.without(member.id)
+                responding = sum(self._is_responding(voter, now) for voter in changed.voters)
+                # A configuration takes effect when it is appended, so without its quorum nothing could undo it.
+                if member.id in self.configuration.voters and responding <= len(changed.voters) // 2:
+                    raise Conflict(
+                        f"removing {member.id.node_id} would lose the quorum: only {responding} of the {len(changed.voters)} other "
+                        "voters respond. Restart or remove the failed servers first"
+                    )
+                return changed
             case ChangeAction.PROMOTE:
                 changed = self.configuration.with_voter(member.id)
-                progress = self._progress.get(member.id)
-                if progress is not None and (
-                    progress.state is not PeerState.REPLICATE or now - progress.contact_at > self.timing.heartbeat_timeout_s
-                ):
+                if not self._is_responding(member.id, now):
                     raise Conflict(f"member {member.id.node_id} has not caught up, or does not answer")
                 return changed
             case _:
                 assert_never(action)
+
+    def _is_responding(self, member: PeerId, now: float) -> bool:
+        if member == self.id:
+            return True
+        progress = self._progress[member]
+        return progress.state is PeerState.REPLICATE and now - progress.contact_at <= self.timing.heartbeat_timeout_s
 
     def transfer(self, target: PeerId | None, now: float) -> PeerId:
         """Transfers leadership to ``target``, or to the voter with the most entries (section 3.10). Proposals are refused until the

@@ -658,6 +658,21 @@ def test_4_2_2_a_leader_that_removes_itself_leads_until_that_is_committed() -> N
     assert Role.LEADER in {cluster[name].core.role for name in ("n2", "n3")}
 
 
+@pytest.mark.parametrize("is_silent", [False, True], ids=["disconnected", "silent"])
+def test_a_removal_must_leave_a_quorum_that_responds(is_silent) -> None:
+    cluster = Cluster(3)
+    leader, lost = cluster.elect("n1"), cluster["n3"].id
+    if is_silent:
+        leader.core.progress[lost].contact_at -= 60
+    else:
+        leader.core.unreachable(lost)
+    for name in ("n1", "n2"):
+        with pytest.raises(Conflict, match="would lose the quorum"):
+            change(leader, ChangeAction.REMOVE, Member(cluster[name].id, Suffrage.VOTER))
+    change(leader, ChangeAction.REMOVE, Member(lost, Suffrage.VOTER))
+    assert lost not in leader.core.configuration.voters
+
+
 def test_4_2_2_a_removed_server_learns_of_it_and_does_not_stand() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
