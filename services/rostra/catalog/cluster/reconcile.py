@@ -170,14 +170,16 @@ def _isolated_runner(store: Store, member: Member) -> Iterator[Reconciliation]:
 
 
 def _node(old: Node | None, member: Member) -> Node:
-    """The node from gossip. The metadata and further addresses, which the node's agent registered, stay while the node ID is the same."""
+    """The node with its name, address and ID from gossip. All else that its agent registered stays while the node ID is the same."""
     node = Node(member.name, member.address, member.tags.get("id", ""), tagged_addresses(member.address))
     if old is None or (old.id and fold(old.id) != fold(node.id)):
         return node
+    # A registration sets neither the indexes nor the coordinate.
+    kept = replace(old, name=node.name, address=node.address, id=node.id, create_index=0, modify_index=0, coordinate=None)
     if old.address == node.address:
-        return replace(node, tagged_addresses=old.tagged_addresses, meta=old.meta, locality=old.locality)
+        return kept
     stays = {tag: address for tag, address in old.tagged_addresses.items() if not tag.startswith("lan")}
-    return replace(node, tagged_addresses={**node.tagged_addresses, **stays}, meta=old.meta, locality=old.locality)
+    return replace(kept, tagged_addresses={**node.tagged_addresses, **stays})
 
 
 def _failed(store: Store, member: Member) -> Reconciliation | None:
