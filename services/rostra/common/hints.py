@@ -26,6 +26,7 @@ from prometheus_client import Counter
 from rostra.common.accepting import PAUSE_S
 from rostra.common.disk_threads import on_disk
 from rostra.common.listening import Ownership, bind_path, remove_closed_socket
+from rostra.common.memory_files import open_in_memory
 from rostra.common.part import Part
 from rostra.common.system import uptime_s
 from rostra.errors import RostraError
@@ -80,7 +81,7 @@ class Hint(Part):
         if self._path is None:
             return
         try:
-            file = self._owned(os.memfd_create("rostra"))
+            file = self._resources.enter_context(open_in_memory()).fileno()
             os.write(file, self._page)
             self._page = mmap.mmap(file, 0)
             lifeline, _ = map(self._owned, os.pipe())
@@ -88,7 +89,7 @@ class Hint(Part):
             listener = self._resources.enter_context(bind_path("hint", str(self._path), Ownership(mode=0o600)))
             listener.listen()
             self._shared = listener, [file, lifeline]
-        except (AttributeError, OSError, RostraError) as error:
+        except (OSError, RostraError) as error:
             log.info("no shared memory: other processes will call for each read", extra={"part": self.name, "reason": str(error)})
 
     async def run(self) -> None:

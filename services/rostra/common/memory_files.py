@@ -1,4 +1,4 @@
-"""Files for secrets, for libraries that read them only from a path."""
+"""Files in memory: for hints, and for secrets that a library reads only from a path."""
 
 from __future__ import annotations
 
@@ -23,13 +23,20 @@ def memory_file(content: bytes) -> Iterator[str]:
         yield f"{DESCRIPTORS}/{file.fileno()}"
 
 
-def _unnamed_file() -> IO[bytes]:
-    """A Python that was built for a glibc before 2.27, as that of conda-forge, has no ``memfd_create``. A filter of system calls may
-    refuse it. The folder for temporary files is the last choice, because it may be on a disk."""
+def open_in_memory() -> IO[bytes]:
+    """Opens a file that has no name and is on no disk. Raises ``OSError``. A Python that was built for a glibc before 2.27, as that of
+    conda-forge, has no ``memfd_create``. A filter of system calls may refuse it."""
     with contextlib.suppress(AttributeError, OSError):
         return open(os.memfd_create("rostra"), "wb")
     import tempfile
 
+    return tempfile.TemporaryFile(dir=IN_MEMORY)
+
+
+def _unnamed_file() -> IO[bytes]:
+    """The folder for temporary files is the last choice, because it may be on a disk."""
     with contextlib.suppress(OSError):
-        return tempfile.TemporaryFile(dir=IN_MEMORY)
+        return open_in_memory()
+    import tempfile
+
     return tempfile.TemporaryFile()

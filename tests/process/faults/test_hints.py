@@ -6,7 +6,6 @@ than a write or read that ended before it began.
 
 import http.client
 import json
-import os
 import signal
 import threading
 import uuid
@@ -93,8 +92,6 @@ def wait_until_skipping(node):
 
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory):
-    if not hasattr(os, "memfd_create"):
-        pytest.skip("needs memfd")
     with Fleet(tmp_path_factory.mktemp("hints"), ROLES_APART, block=141).running() as running:
         running.leader().api.put("/v1/txn", transaction()).raise_for_status()
         yield running

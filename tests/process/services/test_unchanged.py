@@ -1,6 +1,5 @@
 """Reads that reuse a response or a barrier show each change at once."""
 
-import os
 import signal
 
 import httpx
@@ -11,7 +10,7 @@ from tests.support.waiting import eventually
 from ..harness.deployment import HOST, durable_agent, six_processes
 from ..harness.hints import saved_reads
 
-pytestmark = [pytest.mark.process, pytest.mark.ci, pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="needs memfd")]
+pytestmark = [pytest.mark.process, pytest.mark.ci]
 
 TOKEN = "aaaaaaaa-0000-4000-8000-000000000001"
 ACL = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{TOKEN}" agent = "{TOKEN}" dns = "{TOKEN}" }} }}'

@@ -3,6 +3,7 @@
 import asyncio
 import math
 import os
+import sys
 from contextlib import asynccontextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,7 +14,7 @@ from rostra.common import hints
 from rostra.common.hints import Hint, HintReader
 from rostra.common.system import uptime_s
 
-pytestmark = pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="needs memfd")
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs shared memory")
 
 
 @pytest.fixture
@@ -77,11 +78,19 @@ async def test_a_deadline_counts_on_the_owners_clock(directory, monkeypatch):
         assert reader.mark("cluster") is None
 
 
-async def test_an_owner_runs_without_the_system_call(directory, monkeypatch):
+async def test_a_python_without_memfd_shares_its_page(directory, monkeypatch):
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    async with owner(directory):
+        assert os.listdir(directory) == ["consensus.hint"]
+        assert (await first_mark(HintReader("consensus", directory)))[1] == 7
+
+
+async def test_an_owner_runs_without_shared_memory(directory, monkeypatch):
     def refuse(name):
         raise PermissionError
 
-    monkeypatch.setattr(os, "memfd_create", refuse)
+    monkeypatch.setattr(os, "memfd_create", refuse, raising=False)
+    monkeypatch.setattr("rostra.common.memory_files.IN_MEMORY", str(directory / "missing"))
     async with owner(directory) as hint:
         before = hint.mark("")
         hint.count_change("")
