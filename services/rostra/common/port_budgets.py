@@ -27,9 +27,9 @@ WARN_S: Final = 60.0
 
 
 def open_files_limit() -> int:
-    """How many files this process may have open."""
+    """How many files this process may have open. Unlimited counts as the largest value that gRPC's options accept."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return limit if limit > 0 else 2**31 - 1
+    return limit if 0 < limit < 2**31 else 2**31 - 1
 
 
 class PortBudget:
