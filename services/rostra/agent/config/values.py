@@ -120,6 +120,8 @@ def from_document(key: Key, value: Any) -> Value:
         value = [value] if value else []  # a block is an entry of the list
     if kind in (Kind.INT, Kind.PORT) and isinstance(value, float) and value.is_integer():
         value = int(value)  # some programs have only one number type and write 80.0
+    if key.path.endswith(".tls_ecdh_curves") and isinstance(value, list):
+        value = ",".join(map(str, value))  # version 0.9 expected a list
     if kind is Kind.TABLE:
         return _expect(value, isinstance(value, dict), "a table")
     if kind is Kind.LIST:

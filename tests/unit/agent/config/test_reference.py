@@ -112,6 +112,7 @@ def test_only_what_would_open_something_is_refused_and_says_what_to_write() -> N
         ('default_intention_policy = "deny"', True),
         ('tls { https { tls_ecdh_curves = ["X25519"] } }', True),
         ('tls { defaults { tls_ecdh_curves = "X25519,P-256" } }', True),
+        ("global_registry { enabled = true }", False),
         ("limits { grpc_max_conns_per_client = 100 }", False),
         ("limits { rpc_max_conns_per_client = 100 }", False),
         ('server_rejoin_age_max = "168h"', False),
@@ -129,6 +130,12 @@ def test_only_what_would_open_something_is_refused_and_says_what_to_write() -> N
 def test_a_setting_is_refused_only_with_a_value_that_restricts(text: str, is_refused: bool, machine: Machine) -> None:
     found = review(["-dev", f"-hcl={text}"], {}, machine=machine)
     assert (len(found.problems), len(found.no_effect), found.loaded is None) == (is_refused, not is_refused, is_refused)
+
+
+@pytest.mark.parametrize(("value", "problems"), [('""', 0), ("[]", 0), ('"X25519,P-256"', 1), ('["X25519"]', 1)])
+def test_key_exchange_groups_are_refused_with_the_reason(value, problems, machine):
+    found = review(["-dev", f"-hcl=tls {{ defaults {{ tls_ecdh_curves = {value} }} }}"], {}, machine=machine)
+    assert ["cannot restrict the key exchange" in each for each in found.problems] == [True] * problems
 
 
 def test_a_review_has_the_warnings_and_values_beside_the_problems(machine: Machine) -> None:

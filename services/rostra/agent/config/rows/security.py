@@ -108,7 +108,7 @@ def _section(section: str, about: str) -> tuple[Key, ...]:
         Key(WORKS, f"{path}.tls_min_version", STRING, "tlsv1_2", f"Minimum TLS version; never older than 1.2. For {about}.",
             field=field("tls_min_version"), choices=_VERSIONS),
         Key(WORKS, f"{path}.tls_cipher_suites", STRING, "", f"{_SUITES} For {about}.", field=field("tls_cipher_suites")),
-        Key(REFUSED, f"{path}.tls_ecdh_curves", Kind.STRINGS, (), f"Permitted key exchange groups. For {about}.",
+        Key(REFUSED, f"{path}.tls_ecdh_curves", STRING, "", f"Permitted key exchange groups. For {about}.",
             note="rostra cannot restrict the key exchange; remove the setting to accept the defaults of the TLS libraries"),
         Key(WORKS, f"{path}.verify_incoming", BOOL, None if section == "internal_rpc" else False,
             f"Require client certificates. For {about}.", field=field("verify_incoming"), why=MUTUAL if section == "internal_rpc" else ""),

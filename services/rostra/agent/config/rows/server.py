@@ -100,6 +100,7 @@ SERVER = (
     Key(REFUSED, "segments", Kind.LIST, (), "Network segments.", note=ONE_POOL),
     Key(REFUSED, "partition", STRING, "default", "Admin partition.", flags=("partition",), note=ONE_POOL),
     Key(HARMLESS, "license_path", STRING, "", "Licence file.", note=ENTERPRISE),
+    Key(HARMLESS, "global_registry", Kind.TABLE, None, "The global service registry.", note=ENTERPRISE),
     Key(HARMLESS, "reporting", Kind.TABLE, None, "Licence reports.", note=ENTERPRISE),
     Key(HARMLESS, "cloud", Kind.TABLE, None, "Link to a hosted service.", note=ENTERPRISE),
     Key(HARMLESS, "experiments", Kind.LIST, (), "Experimental features of Consul.", note="these are Consul's own"),
