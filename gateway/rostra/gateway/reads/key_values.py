@@ -91,8 +91,8 @@ def list_answer(body: bytes, pretty: bool, headers: Sequence[Header]) -> Answer:
 
 
 def raw_body(record: KeyValue) -> bytes:
-    """The value behind a line with what the headers show. Without this line, a new session or flag would wake nobody."""
-    return b"%d %d %b\n%b" % (record.flags, record.lock_index, record.session.encode(), record.value)
+    """The value behind a line with what the headers show. Without this line, a view would miss a change that leaves the value equal."""
+    return b"%d %d %d %b\n%b" % (record.modify_index, record.flags, record.lock_index, record.session.encode(), record.value)
 
 
 def raw_answer(body: bytes, _pretty: bool, headers: Sequence[Header]) -> Answer:
@@ -100,6 +100,6 @@ def raw_answer(body: bytes, _pretty: bool, headers: Sequence[Header]) -> Answer:
     if not body:
         return Answer(404, (VARY, *headers))
     shown, _, value = body.partition(b"\n")
-    flags, lock_index, session = shown.split(b" ", 2)
+    _, flags, lock_index, session = shown.split(b" ", 3)
     locked = ((b"X-Rostra-Session", session),) if session else ()
     return Answer(200, (*RAW, *headers, (b"X-Rostra-Flags", flags), (b"X-Rostra-Lock-Index", lock_index), *locked), value)

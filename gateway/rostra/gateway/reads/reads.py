@@ -346,10 +346,11 @@ class Reads:
         """Returns the whole response as bytes, for a connection that stays open. Equal reads get the same object while nothing changes."""
         results, contact = self._results_of(read, reading), reading.contact
         kept = results.encoded_responses.get(read.variant)
-        if kept is not None and kept.matches(date, contact):
+        hides = any(map(_hides, reading.views))
+        if kept is not None and kept.matches(date, contact, hides=hides):
             return kept.encoded
         encoded = self._encode(read, reading, date, extra)
-        results.keep(read.variant, EncodedResponse(encoded, date, contact))
+        results.keep(read.variant, EncodedResponse(encoded, date, contact, hides=hides))
         return encoded
 
     def _encode(self, read: Read, reading: Reading, date: bytes, extra: tuple[Header, ...]) -> bytes:

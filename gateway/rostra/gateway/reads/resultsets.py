@@ -71,18 +71,21 @@ def versions_of(views: Sequence[View]) -> Versions:
 class EncodedResponse:
     """A whole response in wire format. ``freshness`` is the last one for which it was found to be current."""
 
-    __slots__ = ("_contact", "_date", "encoded", "freshness")
+    __slots__ = ("_contact", "_date", "_hides", "encoded", "freshness")
 
-    def __init__(self, encoded: bytes, date: bytes, contact: Contact) -> None:
+    def __init__(self, encoded: bytes, date: bytes, contact: Contact, *, hides: bool = False) -> None:
         self.encoded = encoded
         self.freshness: object = None
         self._date = date
         self._contact = contact
+        self._hides = hides
 
-    def matches(self, date: bytes, contact: Contact) -> bool:
-        """Whether the response states this date and contact. ``date`` is compared by identity: there is one object for each second."""
+    def matches(self, date: bytes, contact: Contact, *, hides: bool) -> bool:
+        """Whether the response states this date and contact, and that ACLs hide entries. ``date`` is compared by identity:
+        there is one object for each second."""
         own = self._contact
-        return self._date is date and own.last_contact_ms == contact.last_contact_ms and own.known_leader is contact.known_leader
+        is_same_contact = own.last_contact_ms == contact.last_contact_ms and own.known_leader is contact.known_leader
+        return is_same_contact and self._date is date and self._hides is hides
 
 
 class ResultSet:

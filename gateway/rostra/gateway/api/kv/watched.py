@@ -35,9 +35,9 @@ def session(catalog: CatalogReads, request: Request) -> Read:
 
 
 def keys(catalog: CatalogReads, request: Request) -> Read:
-    """A key, all keys with a prefix, or their names, from views. Single reads that do not block use other ways."""
+    """A key, all keys with a prefix, or their names, from views. Serves blocking queries, and repeated reads of one key."""
     options, parameters = catalog.options(request), request.parameters
-    if "limit" in parameters or "start-after" in parameters:
+    if options.index and ("limit" in parameters or "start-after" in parameters):
         raise HttpError(400, 'Neither "limit" nor "start-after" can be used with "index"')
     lookup, clean = _key_lookup(request), with_clean_key(request)
     if not is_list(parameters):  # the views would show a hidden key as a missing one
