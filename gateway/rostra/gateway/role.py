@@ -48,8 +48,9 @@ class GatewayRole:
             datacenter=settings.datacenter,
             datacenters=backends.datacenters,
         )
-        self.door = Door(self.table, self._reads, backends.keys, settings, guard, rates, backends.near, traffic)
-        self.door.plain_reads.read_hint = backends.read_hint
+        self.door = Door(
+            self.table, self._reads, backends.keys, settings, guard, rates, backends.near, traffic, read_hint=backends.read_hint
+        )
         self._sockets = Sockets(self.door, settings, tls, ports)
         self._started = False
         self._is_draining = False

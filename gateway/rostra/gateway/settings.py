@@ -114,6 +114,8 @@ class GrpcSettings(msgspec.Struct, frozen=True, kw_only=True):
     keepalive_s: tuple[float, float]
     """The interval and the timeout of pings."""
     handshake_timeout_s: float
+    verifies_clients: bool
+    """Whether a client needs a certificate."""
     call_limit_s: float
     """The deadline of a forwarded call that does not block."""
     follows_views: bool

@@ -78,6 +78,7 @@ from rostra.catalog.sessions.servicer import SessionServicer
 from rostra.catalog.streams.servicer import CatalogStreamServicer, another_cluster
 from rostra.common.access.modes import enforces
 from rostra.common.beats import next_beat
+from rostra.common.hints import HintReader
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.model.admission import Heritage
 from rostra.common.model.authors import Author, AuthorKind
@@ -181,22 +182,23 @@ class CatalogRole:
         settings: CatalogSettings,
         connect_elsewhere: ConnectElsewhere = nowhere,
         rng: random.Random | None = None,
+        hint: HintReader | None = None,
     ) -> None:
-        """``connect_elsewhere`` makes a channel to another server from its address and datacenter."""
+        """``connect_elsewhere`` makes a channel to another server from its address and datacenter. ``hint`` is that of consensus."""
         self._identity = identity
         self._consensus = consensus.on_behalf_of(identity, self.name)
         self._gossip = gossip
         self._settings = settings
         self._connect = connect_elsewhere
         self._rng = rng or random.Random()
-        self._build_state_machine()
+        self._build_state_machine(hint)
         self._build_cluster()
         self._build_parts()
         self._build_subjects()
         self._build_access()
         self._first_restore = FirstRestore(self._parts, settings.first_backup) if settings.first_backup is not None else None
 
-    def _build_state_machine(self) -> None:
+    def _build_state_machine(self, hint: HintReader | None) -> None:
         consensus, hold_s, rng = self._consensus, self._settings.hold_s, self._rng
         self.leadership = LeadershipWatch(consensus, time.monotonic, rng)
         self._links = ServerLinks(self._identity, self.leadership.configurations, self._connect)
@@ -222,7 +224,14 @@ class CatalogRole:
             complete=lambda registration: with_kept_results(registration, self.driver.state.store),
             admits_author=self._authors.admits,
         )
-        self.reads = ReadRounds(consensus, self.driver.applied, patience_s, hold_s=hold_s, rng=rng)
+        self.reads = ReadRounds(
+            consensus,
+            self.driver.applied,
+            patience_s,
+            hold_s=hold_s,
+            rng=rng,
+            read_hint=lambda: hint.mark(self.driver.cluster_id) if hint else None,
+        )
 
     def _build_cluster(self) -> None:
         identity, gossip, rng = self._identity, self._gossip, self._rng

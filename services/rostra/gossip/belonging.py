@@ -94,8 +94,8 @@ class Belonging:
         return has_changed
 
     def settle(self, *, is_led: bool | None = None) -> None:
-        """Lets a client choose its cluster, and reports two clusters. ``is_led`` is given after an attempt to join an address from the
-        configuration or from an operator: whether one answered."""
+        """Chooses a client's cluster, and reports a pool that has servers of two clusters. After an explicit or configured join,
+        ``is_led`` says whether any of its addresses responded."""
         found = Counter(tag for tag in self._servers.values() if tag)
         if found and not self.place.is_server:
             self._choose(min(found, key=lambda tag: (-found[tag], tag)), is_led=bool(is_led))

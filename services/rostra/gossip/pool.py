@@ -123,7 +123,7 @@ class PoolWatch(Struct, frozen=True):
 class Pool:
     """This node's membership in one pool. All methods except ``bind``, ``close`` and ``run`` raise ``NotReady`` until ``ready`` is set."""
 
-    def __init__(self, config: PoolConfig) -> None:
+    def __init__(self, config: PoolConfig, on_member_change: Callable[[], None] = lambda: None) -> None:
         self.config = config
         self.ready: Final = asyncio.Event()
         self._metrics = PoolMetrics()
@@ -135,7 +135,7 @@ class Pool:
         self._unheard: dict[str, str] = {}
         """The members of the last run that this run has not heard of: host:port by name."""
         self._running: tuple[Core, Driver] | None = None
-        self.on_member_change: Callable[[], None] = lambda: None
+        self._on_member_change = on_member_change
         self._changes: Feed[MemberChange] = Feed()
         self._user_events: Feed[UserEvent] = Feed()
         self._exchanges: dict[int, asyncio.Future[str]] = {}
@@ -173,8 +173,8 @@ class Pool:
         faults = NetworkFaults(self.config.pool, core.config.address)
         driver.on_tick = lambda now: faults.look(now, is_udp_blocked=core.is_udp_blocked)
         self._running = core, driver
-        core.serf.members.on_change = self.on_member_change
-        self.on_member_change()
+        core.serf.members.on_change = self._on_member_change
+        self._on_member_change()
         self._name_lost = asyncio.get_running_loop().create_future()
         try:
             async with asyncio.TaskGroup() as tasks:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from rostra.common.model.identity import Identity
@@ -44,9 +44,10 @@ class GossipRole:
         ends_with_leave: bool = False,
         rng: random.Random,
         kept_keys: KeptKeys | None = None,
+        on_member_change: Callable[[], None] = lambda: None,
     ) -> None:
         self.identity = identity
-        self.pools = {config.pool: Pool(config) for config in pools}
+        self.pools = {config.pool: Pool(config, on_member_change) for config in pools}
         self.servicer = GossipServicer(self, kept_keys)
         self._alone = alone
         self._ends_with_leave = ends_with_leave

@@ -46,14 +46,20 @@ class LocalState:
     register nor remove them."""
 
     def __init__(
-        self, node: Node, *, own: Sequence[Service] = (), output_max_size: int = CHECK_OUTPUT_MAX_SIZE, discard_output: bool = False
+        self,
+        node: Node,
+        *,
+        own: Sequence[Service] = (),
+        output_max_size: int = CHECK_OUTPUT_MAX_SIZE,
+        discard_output: bool = False,
+        on_service_change: Callable[[], None] = lambda: None,
     ) -> None:
         self.node = node
         self.discard_output = discard_output
         self._own = {service.id: service for service in own}
         self._own_entries = {catalog_key(node_service_key(service.id)): service for service in own}
         self._services: dict[str, ServiceState] = {}
-        self.on_service_change: Callable[[], None] = lambda: None
+        self._on_service_change = on_service_change
         self._checks: dict[str, CheckState] = {}
         self._of_service: dict[str, tuple[str, ...]] = {}
         self._aliases: dict[str, None] = {}
@@ -420,7 +426,7 @@ class LocalState:
         """Adopts tags that another client set in the catalog, if the service allows this (``enable_tag_override``)."""
         record = self._services.get(service_id)
         if record is not None and record.service.enable_tag_override and record.service.tags != tags:
-            self.on_service_change()
+            self._on_service_change()
             self._services[service_id] = replace(record, service=replace(record.service, tags=tags))
             for check_id in self._of_service.get(service_id, ()):
                 self._amend(check_id, service_tags=tags)
@@ -558,7 +564,7 @@ class LocalState:
             self._tokens.pop(key, None)
 
     def _hold_service(self, service: Service, token: str) -> None:
-        self.on_service_change()
+        self._on_service_change()
         self._services[service.id] = ServiceState(service, service)
         self._keep_token(node_service_key(service.id), token)
         self._spellings.add(node_service_key(service.id), service.id)
@@ -610,7 +616,7 @@ class LocalState:
     def _drop_service(self, service_id: str) -> None:
         for check_id in self._of_service.get(service_id, ()):
             self._drop_check(check_id)
-        self.on_service_change()
+        self._on_service_change()
         del self._services[service_id]
         self._spellings.remove(node_service_key(service_id), service_id)
         self._tokens.pop(node_service_key(service_id), None)

@@ -77,12 +77,19 @@ class LocalRole:
         callers: Callers | None = None,
         population: Callable[[], int] = lambda: 0,
         has_left: Callable[[], bool] = lambda: False,
+        on_service_change: Callable[[], None] = lambda: None,
     ) -> None:
         """``tokens`` are those of the agent. ``callers`` knows what the token of a request permits. None: access control is off.
         ``population`` returns the number of agents; 0: unknown. ``has_left`` returns whether the node has left the cluster."""
         self._has_left = has_left
         self._settings = settings
-        state = LocalState(node, own=own, output_max_size=settings.check_output_max_size, discard_output=settings.discard_check_output)
+        state = LocalState(
+            node,
+            own=own,
+            output_max_size=settings.check_output_max_size,
+            discard_output=settings.discard_check_output,
+            on_service_change=on_service_change,
+        )
         self.state = state
         self._writes = LateWrites()
         later = self._writes.schedule

@@ -55,7 +55,7 @@ class Rights:
     """What one token may do and see in this process. After a change of that, ``is_current`` is False for good, and the listeners are
     called."""
 
-    __slots__ = ("_listeners", "caller", "is_current", "may_write_keys", "scope", "visible")
+    __slots__ = ("_listeners", "caller", "is_current", "may_write_keys", "permits_anything", "scope", "visible")
 
     def __init__(self, caller: Caller, visible: Mapping[TopicKind, str]) -> None:
         """``visible`` names what the token may see of each kind of topic. A kind without a name is seen as everybody sees it. Rights
@@ -63,6 +63,7 @@ class Rights:
         self.caller = caller
         self.is_current = True
         self.may_write_keys = caller.allows_any(Resource.KEY, Level.WRITE)
+        self.permits_anything = any(caller.allows_any(resource, Level.READ) for resource in Resource)
         self.scope = tuple(visible.values())
         self.visible = visible
         self._listeners: set[Callable[[], None]] = set()
@@ -158,7 +159,7 @@ class Callers:
         """Why every token of the catalog is refused; empty if they are not."""
         self.changes = 0
         """Grows whenever rights begin or end."""
-        self.on_rights_end: Callable[[], None] = lambda: None
+        self._listeners: list[Callable[[], None]] = []
         self._tokens = tokens
         tokens.on_change = self._forget
         tokens.on_removal = self._forget_grants
@@ -175,6 +176,14 @@ class Callers:
         """The groups that have a visible set."""
         self._recovery: dict[str, RecoveryRights] = {}
         """The rights of the recovery token, if there is one."""
+
+    def listen(self, listener: Callable[[], None]) -> None:
+        """Calls ``listener`` whenever the rights of any token end."""
+        self._listeners.append(listener)
+
+    def _notify(self) -> None:
+        for listener in self._listeners:
+            listener()
 
     def set_datacenter(self, datacenter: str) -> None:
         """Sets the datacenter for which policies are evaluated, and ends all rights if that is a change."""
@@ -235,7 +244,7 @@ class Callers:
         """Ends the rights of all tokens of the catalog. They are looked up again when the token is used again."""
         ended = [self._remove(secret) for secret in tuple(self._known)]
         self._tokens.forget()
-        self.on_rights_end()
+        self._notify()
         for rights in ended:  # last, so that no listener finds any of them
             rights.end()
 
@@ -360,7 +369,7 @@ class Callers:
             grants.forget_token(secret)
 
     def _remove(self, secret: str) -> Rights:
-        self.on_rights_end()
+        self._notify()
         rights = self._known.pop(secret)
         self.changes += 1
         if (timer := self._expiries.pop(secret, None)) is not None:

@@ -97,7 +97,7 @@ class Hub:
     ``callers`` knows who may see which topics.
     Without ``down_policy``, this process has no ``acl`` block. ``report_only``: it has one, but fits a catalog without.
     ``expects_tokens``: access control counts as on until a catalog says otherwise. ``translate`` changes each entry before a view gets
-    it."""
+    it. With the ``hint`` of consensus, barriers are reused while its read index stands still."""
 
     def __init__(
         self,
@@ -115,6 +115,7 @@ class Hub:
         near_topics: NearTopics | None = None,
         rng: random.Random | None = None,
         translate: Callable[[Entry], Entry] | None = None,
+        hint: HintReader | None = None,
     ) -> None:
         access = AccessMode.of(enabled=down_policy is not None, report_only=report_only)
 
@@ -129,7 +130,7 @@ class Hub:
         self._near_topics = near_topics
         self.population = upstreams.population
         rng = rng or random.Random()
-        self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng)
+        self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng, hint=hint)
         self._write_driver = WriteDriver(connect, self._watch_driver, rng)
         self._subscriptions = self._watch_driver.subscriptions
         self._failover_driver = self._watch_driver.driver
@@ -264,10 +265,6 @@ class Hub:
 
     def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
         return self._watch_driver.barrier(consistency)
-
-    def use_hint(self, hint: HintReader | None) -> None:
-        """Reuses barriers while the read index of consensus on this host stands still."""
-        self._watch_driver.hint = hint
 
     def read_hint(self) -> object:
         """Returns a value that changes with each commit and each leader, or None."""

@@ -72,6 +72,7 @@ class WatchDriver:
         hold_s: float,
         limits: HubLimits,
         rng: random.Random,
+        hint: HintReader | None,
     ) -> None:
         self._connect = connect
         self._hold_s = hold_s
@@ -125,7 +126,7 @@ class WatchDriver:
         self._expiry: asyncio.TimerHandle | None = None
         self._coming: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
         self._stopped = False
-        self.hint: HintReader | None = None
+        self._hint = hint
         self._sent_mark: Mark | None = None
         """The read index of consensus before the last default barrier was sent."""
         self._reusable: tuple[Mark, Barrier] | None = None
@@ -196,7 +197,7 @@ class WatchDriver:
 
     def read_hint(self) -> Mark | None:
         """Returns the read index that consensus publishes on this host."""
-        return None if self.hint is None else self.hint.mark(self.subscriptions.cluster_id)
+        return None if self._hint is None else self._hint.mark(self.subscriptions.cluster_id)
 
     @property
     def answers_fresh(self) -> bool:

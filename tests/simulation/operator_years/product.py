@@ -16,6 +16,7 @@ import rostra.catalog.backup.schedule
 from rostra.agent import compose as builders
 from rostra.agent.admission.entry import enter
 from rostra.agent.admission.newcomer import LateAdmission
+from rostra.agent.compose.colocated import Colocated
 from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.compose.gossip import pool_configs
 from rostra.agent.config import load
@@ -117,7 +118,7 @@ class Agent:
         if self._gateway is None:
             process, catalog = self._process, self._catalog
             views = builders.views.build(process, process.gossip(), catalog)
-            self._gateway = builders.gateway.build_http(process, views, self._control, None, catalog, process.wiring.in_process)
+            self._gateway = builders.gateway.build_http(process, Colocated(views=views, control=self._control, catalog=catalog))
             for part in views.parts:
                 self.machine.spawn(part.run())
         return self._gateway

@@ -93,6 +93,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     handlers = with_near_agent(with_http_rules(handlers, settings), identity.name)
     ready |= backends.readiness
     ready |= {"rostra.v1.NodeService": lambda: True, XDS_SERVICE: ready["rostra.v1.CatalogService"]}
+    has_strangers = hub.callers.is_on and not settings.verifies_clients
     senders = CachedSenders(hub.callers, lambda: backends.tokens.for_requests if backends.tokens else "")
     return Door(
         "gRPC port",
@@ -104,7 +105,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
         if_taken=report_taken_port if settings.is_port_optional else None,
         is_public=True,
         ports=ports,
-        limits=PortLimits("grpc", settings.handshake_timeout_s, senders),
+        limits=PortLimits("grpc", settings.handshake_timeout_s, senders if has_strangers else None),
         keepalive_s=settings.keepalive_s,
         explain_missing=explain_missing,
     )

@@ -2,6 +2,9 @@
 
 A task can answer every request (``_answer``). But a task costs more than the most frequent requests themselves. So if the rights of the
 token are known, and the route gives a read of views or a small plain read, the request waits without one.
+
+A *plain* read gets its records from the catalog instead of a view. Its *form* is what the route and the query decide, for any name.
+docs/design/gateway.md#read-paths lists all paths.
 """
 
 from __future__ import annotations

@@ -70,6 +70,8 @@ class Door:
         rates: Rates | None = None,
         near: NearReads | None = None,
         traffic: Traffic | None = None,
+        *,
+        read_hint: Callable[[], object],
     ) -> None:
         self.guard = guard or Guard(settings.node_name)
         self.rates = rates or Rates()
@@ -83,7 +85,7 @@ class Door:
         self.date = Date()
         self.last_responses = LastResponses(self.date, self.rules.headers)
         self.batches = {each: Batch(reads.reader, self.cached_response, each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
-        self.plain_reads = PlainReads(reads, keys, near, self.spawn)
+        self.plain_reads = PlainReads(reads, keys, near, self.spawn, read_hint)
         self.parking = Parking(reads, self.spawn)
         self.bursts = TurnLimit(QUERIES_IN_A_TURN)
         self.excess_bytes = 0

@@ -81,7 +81,12 @@ class PlainReads:
     """The small reads of one door. ``near`` is the catalog, if it is in this process."""
 
     def __init__(
-        self, reads: Reads, keys: KeyValueClient, near: NearReads | None, spawn: Callable[[Coroutine[Any, Any, None]], object]
+        self,
+        reads: Reads,
+        keys: KeyValueClient,
+        near: NearReads | None,
+        spawn: Callable[[Coroutine[Any, Any, None]], object],
+        read_hint: Callable[[], object],
     ) -> None:
         self._reads = reads
         self._reader = reads.reader
@@ -90,7 +95,7 @@ class PlainReads:
         self._spawn = spawn
         self._filling: dict[_Line, _Batch] = {}
         """The next batch of each line that has a call in progress."""
-        self.read_hint: Callable[[], object] = lambda: None
+        self._read_hint = read_hint
         self._reads_of: dict[object, int] = {}
 
     def begin(self, cycle: Asker, form: Form, secret: str, rights: Rights) -> bool:
@@ -161,7 +166,7 @@ class PlainReads:
         """Whether to read a key from a view. As for a service, its third read does, but only while a barrier needs no message."""
         if not self._reads_of or form.is_list or form.consistency is not Consistency.DEFAULT:
             return False
-        return self._reads_of.get(plain_key(head.raw_path), 0) >= 2 and self.read_hint() is not None
+        return self._reads_of.get(plain_key(head.raw_path), 0) >= 2 and self._read_hint() is not None
 
     def _count_reads(self, keys: Sequence[object], found: FoundKeys) -> None:
         if len(self._reads_of) >= MAX_VIEWED_KEYS:
@@ -215,7 +220,7 @@ class PlainReads:
                 TRACES.set([asked.cycle.trace for each in questions for asked in batch[each] if asked.cycle.trace][:MAX_KEYS])
                 with acting_for(tokens[0]):
                     found = await self._keys.find(wanted, line[0], tokens)
-                if line == (Consistency.DEFAULT, False) and self.read_hint():
+                if line == (Consistency.DEFAULT, False) and self._read_hint():
                     self._count_reads(wanted, found)
                 await _answer(batch, questions, found)
                 await asyncio.sleep(0)  # pipelined requests join at once, and would hold the loop

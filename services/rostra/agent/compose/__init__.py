@@ -2,6 +2,7 @@
 
 ``composition``  calls the builders in dependency order
 ``gossip``, ``consensus``, ``catalog``, ``dns``, ``gateway``, ``local``  the services
+``colocated``    the services in the gateway's process; ``gateway_settings`` selects its settings
 ``views``        the copies of the catalog that dns, the gateway and local read
 ``node``         what every process has: telemetry, the link to the node's other processes, and checks of their connections
 ``replica``      what replaces gossip in a process without a node

@@ -42,11 +42,11 @@ HEARTBEAT_S: Final = 0.1
 
 def build(process: ProcessContext, members: GossipClient, consensus: Consensus | None) -> Service[CatalogRole]:
     log = ConsensusClient(process.wiring.channel("consensus"), near_log=consensus.near_log if consensus else None)
-    role = CatalogRole(process.identity, log, members, _settings(process), process.wiring.connect_elsewhere)
+    role = CatalogRole(
+        process.identity, log, members, _settings(process), process.wiring.connect_elsewhere, hint=process.hint_of("consensus")
+    )
     process.reloader.register(_agentless_settings, apply=partial(setattr, role.agentless, "settings"))
     process.reloader.register(_value_bytes)  # needs no callback, because each write reads the current value
-    if (hint := process.hint_of("consensus")) is not None:
-        role.reads.read_hint = lambda: hint.mark(role.driver.cluster_id)
     handlers = Handlers()
     role.add_servicers(handlers)
     parts: tuple[Role, ...] = (role,)

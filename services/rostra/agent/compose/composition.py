@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.agent import compose as builders
+from rostra.agent.compose.colocated import Colocated
 from rostra.agent.context import Component, ProcessContext, combine, readiness_of
 from rostra.agent.control import Control
 from rostra.agent.doors.doors import build_doors
@@ -45,12 +46,22 @@ def compose(process: ProcessContext) -> Composition:
     backends = combine(node, gossip, node.renewal, consensus, catalog, views, replica, local, dns)
     readiness = readiness_of(gossip, consensus, catalog, local, dns)
     gateway = watches = None
-    if views and runs("gateway"):
-        hints = {each.role.name: each.hint for each in (gossip, local) if each}
-        gateway = builders.gateway.build(process, views, control, consensus, catalog, replica, backends.handlers, readiness, hints)
-    if views and runs("local"):
-        for_http = process, views, control, consensus, catalog, process.wiring.in_process
-        watches = builders.local.build_watches(process, views, gateway, lambda: builders.gateway.build_http(*for_http))
+    if views:
+        colocated = Colocated(
+            views=views,
+            control=control,
+            gossip=gossip,
+            consensus=consensus,
+            catalog=catalog,
+            local=local,
+            replica=replica,
+            handlers=backends.handlers,
+            readiness=readiness,
+        )
+        if runs("gateway"):
+            gateway = builders.gateway.build(process, colocated)
+        if runs("local"):
+            watches = builders.local.build_watches(process, views, gateway, lambda: builders.gateway.build_http(process, colocated))
 
     services = combine(backends, gateway, watches)
     process.wiring.handlers.merge(services.handlers)

@@ -41,9 +41,6 @@ def build(process: ProcessContext, members: GossipClient) -> Consensus:
     else:
         role, helpers = _build_on_raft(process, members)
         near_log = role.consensus
-        if not process.wiring.is_here("gateway"):
-            role.consensus.hint = process.own_hint("consensus")
-            helpers = (role.consensus.hint, *helpers)
         handlers.add(add_RaftServiceServicer_to_server, role.raft_servicer)
     handlers.add(add_ConsensusServiceServicer_to_server, role.servicer)
     refused = [RefusedPeers(settings.ports.server, settings.addresses.bind)] if settings.ports.server > 0 else []
@@ -78,13 +75,14 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
         trailing_logs=settings.server.raft_trailing_logs,
         check_command=check_proposal,
     )
-    role = ConsensusRole(identity, raft, members, process.wiring.connector, process.rng)
+    hint = None if process.wiring.is_here("gateway") else process.own_hint("consensus")
+    role = ConsensusRole(identity, raft, members, process.wiring.connector, process.rng, hint)
 
     def restart_to_join(addresses: Sequence[str]) -> None:
         """Restarts with the same node ID, because the other cluster's catalog may already have it under this node's name."""
         process.stop(f"-node-id={identity.id}", *(f"-retry-join={address}" for address in addresses))
 
-    helpers: list[Role] = []
+    helpers: list[Role] = [hint] if hint else []
     if settings.is_joining_dev and {"gossip", "catalog"}.issubset(settings.roles.run):
         helpers.append(role.build_dev_merge(restart_to_join))
     if has_cluster_file:

@@ -7,17 +7,18 @@ Offers: NodeService and AggregatedDiscoveryService. Its gRPC port also has the p
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from grpc import aio
 
 from rostra.agent.admission.authority_files import AuthorityFiles
+from rostra.agent.compose.colocated import Colocated
+from rostra.agent.compose.gateway_settings import gateway_settings, grpc_settings, http_limits
 from rostra.agent.compose.views import Views
-from rostra.agent.config import Settings
-from rostra.agent.context import ProcessContext, Service, socket_ownership
+from rostra.agent.context import ProcessContext, Service
 from rostra.agent.control import Control
 from rostra.agent.node.node import NodeServicer
 from rostra.agent.node.server_roles import ServerRoles
@@ -27,9 +28,6 @@ from rostra.agent.tls.credentials import door_credentials
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.first_use import made_at_first_use
-from rostra.common.hints import Hint, HintReader
-from rostra.common.model.identity import Identity
-from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.model.servers import RaftSource
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
@@ -44,41 +42,24 @@ from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.common.rpc.handlers import Handlers, refusing_the_rest
-from rostra.common.rpc.health import Readiness
 from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.role import GatewayRole
-from rostra.gateway.settings import ConsoleSettings, GatewaySettings, GrpcSettings, Limits
 from rostra.v1 import agent_pb2, agent_pb2_grpc, processes_pb2_grpc
 from rostra.views.callers import present_caller
 from rostra.views.servers import Servers
 
 if TYPE_CHECKING:
     from rostra.agent.compose.consensus import Consensus
-    from rostra.agent.compose.replica import Replica
-    from rostra.catalog.role import CatalogRole
     from rostra.gateway.grpc_port.replica_servicer import ReplicaAgent
     from rostra.xds.assignments import Assignments
 
-TRANSLATES: Final = "X-Consul-Translate-Addresses"
 
-
-def build(
-    process: ProcessContext,
-    views: Views,
-    control: Control,
-    consensus: Consensus | None,
-    catalog: Service[CatalogRole] | None,
-    replica: Replica | None,
-    others: Handlers,
-    readiness: Readiness,
-    hints: Mapping[str, Hint | None] | None = None,
-) -> Gateway:
-    """Builds the service. ``others``, ``readiness`` and ``hints`` belong to the other services in this process."""
+def build(process: ProcessContext, colocated: Colocated) -> Gateway:
     settings, handlers = process.settings, Handlers()
+    views, control, readiness = colocated.views, colocated.control, colocated.readiness
     local, agent = _reach_local(process, views, control, handlers)
-    members, services = ((hints or {}).get(name) or process.hint_of(name) for name in ("gossip", "local"))
-    role = build_http(process, views, control, consensus, catalog, local, agent, members, services)
+    role = build_http(process, colocated, local=local, replica=agent)
     xds = _build_xds(process, views, handlers)
     node = NodeServicer(control.node, process.identity.name, partial(present_caller, views.hub.callers))
     handlers.add(processes_pb2_grpc.add_NodeServiceServicer_to_server, node)
@@ -86,17 +67,17 @@ def build(
         return Gateway(role=role, parts=(xds, role), handlers=handlers)
     from rostra.gateway.grpc_port.port import GrpcBackends, build_port
 
-    balancer = replica.readiness if replica else None
+    balancer = colocated.replica.readiness if colocated.replica else None
     backends = GrpcBackends(
         identity=process.identity,
-        handlers=Handlers(others.methods | handlers.methods),
+        handlers=Handlers(colocated.handlers.methods | handlers.methods),
         readiness={**readiness, "": lambda: not control.node.own.unready_parts()} if balancer else readiness,
         channels=process.wiring,
         local=None if local is process.wiring.in_process else local,
         hub=views.hub,
         servers=views.servers,
         datacenters=None if settings.addresses.translate_wan else views.datacenters,  # gRPC does not translate addresses
-        raft=_raft_source(process, views, consensus),
+        raft=_raft_source(process, views, colocated.consensus),
         rates=process.rates,
         tokens=process.tokens,
         replica=agent,
@@ -112,20 +93,18 @@ class Gateway(Service[GatewayRole], frozen=True, kw_only=True):
 
 
 def build_http(
-    process: ProcessContext,
-    views: Views,
-    control: Control,
-    consensus: Consensus | None,
-    catalog: Service[CatalogRole] | None,
-    local: aio.Channel,
-    replica: ReplicaAgent | None = None,
-    members: Hint | HintReader | None = None,
-    services: Hint | HintReader | None = None,
+    process: ProcessContext, colocated: Colocated, *, local: aio.Channel | None = None, replica: ReplicaAgent | None = None
 ) -> GatewayRole:
-    """Builds the HTTP API. It uses the current settings, because the one for watches may be built after a reload."""
+    """Builds the HTTP API. It uses the current settings, because the one for watches may be built after a reload.
+
+    ``local`` is the channel to AgentService, by default within this process."""
+    views, control, catalog = colocated.views, colocated.control, colocated.catalog
     settings, identity, wiring, hub, servers = process.reloader.loaded.settings, process.identity, process.wiring, views.hub, views.servers
     near_reads, near_lists = (catalog.role.small_reads, catalog.role.near_lists) if catalog else (None, None)
-    raft = _raft_source(process, views, consensus)
+    raft = _raft_source(process, views, colocated.consensus)
+    local = local or wiring.in_process
+    gossip_hint = colocated.gossip.hint if colocated.gossip else process.hint_of("gossip")
+    local_hint = colocated.local.hint if colocated.local else process.hint_of("local")
     backends = Backends(
         reader=hub,
         writer=hub,
@@ -153,8 +132,8 @@ def build_http(
         processes=control.node.processes,
         other_metrics=control.node.metrics,
         authorities=AuthorityFiles(AdmissionFolder(settings.server.data_dir)).read if settings.keeps_certificates else None,
-        members_version=lambda: members and members.mark(identity.id),
-        services_version=lambda: services and services.mark(identity.id),
+        members_version=lambda: gossip_hint and gossip_hint.mark(identity.id),
+        services_version=lambda: local_hint and local_hint.mark(identity.id),
         callers=hub.callers,
         tokens=process.tokens,
         replica=replica,
@@ -166,7 +145,8 @@ def build_http(
     tls = server_context(https, protocols=("http/1.1",), ask_clients=https.settings.verify_incoming) if https is not None else None
     role = GatewayRole(backends, gateway_settings(settings, identity), tls, process.rates, process.ports("gateway"))
     process.reloader.register(
-        lambda new: (_limits(new), new.http.web_origins, new.console.read_only), apply=lambda new: role.reload(*new[:2], read_only=new[2])
+        lambda new: (http_limits(new), new.http.web_origins, new.console.read_only),
+        apply=lambda new: role.reload(*new[:2], read_only=new[2]),
     )
     return role
 
@@ -220,82 +200,3 @@ def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | N
 
 def _late_client(module: str, name: str, servers: Servers) -> Any:
     return made_at_first_use(name, lambda: getattr(import_module(f"rostra.common.role_clients.{module}"), name)(servers))
-
-
-def grpc_settings(settings: Settings) -> GrpcSettings:
-    public, roles = settings.public_grpc, settings.roles
-    return GrpcSettings(
-        addresses=settings.addresses.grpc,
-        port=settings.ports.grpc,
-        is_port_optional="grpc" in settings.ports.unasked,
-        unix_sockets=socket_ownership(settings),
-        keepalive_s=(public.keepalive_interval_s, public.keepalive_timeout_s),
-        handshake_timeout_s=settings.limits.rpc_handshake_timeout_s,
-        call_limit_s=call_limit_s(settings.server.rpc_hold_timeout_s),
-        follows_views=roles.catalog_by_gossip or len(roles.catalog) > 1 or (settings.acl.enabled and not settings.acl.report_only),
-        block_endpoints=settings.http.blocked_paths if public.follows_http else (),
-        allow_write_from=settings.http.allow_write_http_from if public.follows_http else (),
-        refuses_ipv4=public.follows_http and public.refuses_ipv4,
-    )
-
-
-def gateway_settings(settings: Settings, identity: Identity) -> GatewaySettings:
-    return GatewaySettings(
-        http_addresses=settings.addresses.http if settings.ports.http > 0 else (),
-        http_port=settings.ports.http,
-        is_http_port_optional="http" in settings.ports.unasked,
-        unix_sockets=socket_ownership(settings),
-        https_addresses=settings.addresses.https,
-        https_port=settings.ports.https,
-        datacenter=identity.datacenter,
-        node_name=identity.name,
-        acl_default_policy=settings.acl.default_policy if settings.acl.enabled else "allow",
-        acl_report_only=settings.acl.report_only,
-        is_secure_cluster=settings.admission.is_on,
-        pretty=settings.dev,
-        default_query_time_s=settings.queries.default_query_time_s,
-        max_query_time_s=settings.queries.max_query_time_s,
-        discovery_max_stale_s=settings.queries.discovery_max_stale_s,
-        unknown_check_is_404=settings.http.unknown_check_is_404,
-        client_address_header=settings.agentless.client_address.lower(),
-        response_headers=settings.http.response_headers | ({TRANSLATES: "true"} if settings.addresses.translate_wan else {}),
-        block_endpoints=settings.http.blocked_paths,
-        allow_write_http_from=settings.http.allow_write_http_from,
-        web_origins=settings.http.web_origins,
-        domains=(settings.dns.domain, settings.dns.alt_domain),
-        console=ConsoleSettings(
-            enabled=settings.console.enabled,
-            content_path=settings.console.content_path,
-            read_only=settings.console.read_only,
-            dashboards=settings.console.dashboards,
-            is_at_replica=settings.roles.is_replica,
-            dns_port=settings.ports.dns,
-        ),
-        limits=_limits(settings),
-    )
-
-
-def _limits(settings: Settings) -> Limits:
-    http = settings.http
-    return Limits(
-        connections_per_client=settings.limits.http_max_conns_per_client,
-        watches_per_client=settings.limits.http_max_watch_conns_per_client,
-        header_bytes=http.max_header_bytes,
-        body_bytes=http.max_body_bytes,
-        value_bytes=settings.limits.kv_max_value_size,
-        transaction_bytes=_transaction_bytes(settings),
-        header_timeout_s=http.header_timeout_s,
-        body_timeout_s=http.body_timeout_s,
-        tls_handshake_timeout_s=settings.limits.https_handshake_timeout_s,
-        idle_timeout_s=http.idle_timeout_s,
-        write_timeout_s=http.write_timeout_s,
-        write_buffer_bytes=http.write_buffer_bytes,
-        blocked_queries=http.max_blocked_queries,
-        answer_bytes=http.max_answer_bytes,
-    )
-
-
-def _transaction_bytes(settings: Settings) -> int:
-    """Returns the size limit of transactions. As in Consul, a raised limit for values raises it too."""
-    values, transactions = settings.limits.kv_max_value_size, settings.limits.txn_max_req_len
-    return max(values, transactions) if values > SMALL_VALUE_BYTES else transactions

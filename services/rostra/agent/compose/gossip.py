@@ -49,12 +49,18 @@ def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) 
         from rostra.gossip.kept_keys import KeptKeys
 
         kept_keys = KeptKeys(partial(ask_catalog, process))
-    role = GossipRole(identity, pools, alone=alone, ends_with_leave=settings.roles.run == ("gossip",), rng=process.rng, kept_keys=kept_keys)
+    hint = process.own_hint("gossip")
+    role = GossipRole(
+        identity,
+        pools,
+        alone=alone,
+        ends_with_leave=settings.roles.run == ("gossip",),
+        rng=process.rng,
+        kept_keys=kept_keys,
+        on_member_change=partial(hint.count_change, identity.id),
+    )
     handlers = Handlers()
     handlers.add(add_GossipServiceServicer_to_server, role.servicer)
-    hint = process.own_hint("gossip")
-    for pool in role.pools.values():
-        pool.on_member_change = partial(hint.count_change, identity.id)
     return Service(role=role, parts=(hint, role), handlers=handlers, hint=hint)
 
 

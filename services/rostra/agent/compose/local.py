@@ -40,6 +40,8 @@ if TYPE_CHECKING:
 def build(process: ProcessContext, members: GossipClient, views: Views, control: Control) -> Service[LocalRole]:
     settings, hub = process.settings, views.hub
     reader = LimitedReader(hub, hub.callers, TOKEN.get) if settings.acl.enabled else hub
+    hint = process.own_hint("local")
+    count_change = partial(hint.count_change, process.identity.id)
     role = LocalRole(
         node=process.node_record(settings),
         own=[consul_service(settings.ports.server)] if process.identity.server else [],
@@ -54,10 +56,9 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         callers=hub.callers,
         population=hub.population,
         has_left=lambda: control.is_leaving,
+        on_service_change=count_change,
     )
-    hint = process.own_hint("local")
-    count_change = partial(hint.count_change, process.identity.id)
-    role.state.on_service_change = hub.callers.on_rights_end = count_change  # this service filters the list by the token
+    hub.callers.listen(count_change)  # this service filters the list by the token
     count_change()
     if process.tokens is not None:
         process.tokens.listen(role.rights_changed)

@@ -54,8 +54,8 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         near=catalog.role.near_writer if catalog else None,
         near_topics=catalog.role.stream_servicer.questions if catalog else None,
         expects_tokens=process.node_enforces,
+        hint=process.hint_of("consensus"),
     )
-    hub.use_hint(process.hint_of("consensus"))
     servers = Servers(upstreams, hub, hold_s, process.rng)
     translate = with_wan_addresses if settings.addresses.translate_wan else None
     datacenters = DatacenterViews(

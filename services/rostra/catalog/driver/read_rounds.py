@@ -64,6 +64,7 @@ class ReadRounds:
         *,
         hold_s: float,
         rng: random.Random,
+        read_hint: Callable[[], Mark | None],
     ) -> None:
         self._consensus = consensus
         self._applied = applied
@@ -77,7 +78,7 @@ class ReadRounds:
         self._is_cut_off = False
         self._disk_problem = ""
         self._look_at_disk = asyncio.Event()
-        self.read_hint: Callable[[], Mark | None] = lambda: None
+        self._read_hint = read_hint
         self._page: object = None
         """The hint page of the process that last answered a round. A successor may have another log."""
 
@@ -133,7 +134,7 @@ class ReadRounds:
             return 0
         if self._page is None or consistency is not Consistency.DEFAULT:
             return self._consensus.read_index_at_once(consistency)
-        page, index = self.read_hint() or (None, 0)
+        page, index = self._read_hint() or (None, 0)
         return index if page is self._page and not self._applied.is_in_doubt else 0
 
     async def run(self) -> None:
@@ -179,7 +180,7 @@ class ReadRounds:
                 if batches.filling and not batches.sent:
                     batches.sent, batches.filling = batches.filling, []
                     self._last_number += 1
-                    batches.number, batches.mark = self._last_number, self.read_hint()
+                    batches.number, batches.mark = self._last_number, self._read_hint()
                     metrics.READ_ROUNDS.labels(consistency.name.lower()).inc()
                     await stream.send(batches.number, consistency, self._hold_s)
             await self._asked.wait()

@@ -55,7 +55,7 @@ class Selector:
 
     @property
     def topics(self) -> tuple[Topic, ...]:
-        """The list changes only with one of these. The list of all checks is also a signal for changes of instances."""
+        """The topics that wake a blocking query for this list. A query for all checks also wakes when an instance changes."""
         if self._is_by_instances:
             return SERVICES_WITH_INSTANCES, NODES
         topics = (self._topic, NODES) if self._joins_nodes else (self._topic,)

@@ -70,6 +70,7 @@ class Consensus:
         random: Random | None = None,
         clock: Callable[[], float] = uptime_s,
         wall_ns: Callable[[], int] = time.time_ns,
+        hint: Hint | None = None,
     ) -> None:
         self._store = store
         self._snapshots = snapshots
@@ -107,7 +108,7 @@ class Consensus:
         self._leadership = Watched(self._leadership_now())
         self._last_leadership: object = None
         self._contradiction = ""
-        self.hint: Hint | None = None
+        self._hint = hint
 
     # -- start and stop ----------------------------------------------------------------------------------------------
 
@@ -254,9 +255,9 @@ class Consensus:
 
     def publish_hint(self) -> None:
         """Publishes the read index. Call it after the core has changed, and before a message or a delivery can reveal that."""
-        if self.hint is not None:
-            index, deadline = self.core.read_hint(self.hint.take_reads())
-            self.hint.publish(0 if self._stopped else index, min(deadline, self._clock() + HINT_S), self.core.cluster_id)
+        if self._hint is not None:
+            index, deadline = self.core.read_hint(self._hint.take_reads())
+            self._hint.publish(0 if self._stopped else index, min(deadline, self._clock() + HINT_S), self.core.cluster_id)
 
     def _perform(self, ready: Ready, now: float) -> None:
         self.publish_hint()

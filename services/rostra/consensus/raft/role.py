@@ -14,6 +14,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.common.beats import next_beat
+from rostra.common.hints import Hint
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import server_address
 from rostra.common.role_clients.gossip import GossipClient
@@ -84,7 +85,13 @@ class ConsensusRole:
     name = "consensus"
 
     def __init__(
-        self, identity: Identity, settings: ConsensusSettings, gossip: MemberWatch, connector: Connector, rng: random.Random
+        self,
+        identity: Identity,
+        settings: ConsensusSettings,
+        gossip: MemberWatch,
+        connector: Connector,
+        rng: random.Random,
+        hint: Hint | None = None,
     ) -> None:
         self._identity = identity
         self._settings = settings
@@ -107,6 +114,7 @@ class ConsensusRole:
                 primary_grace_s=settings.primary_grace_s,
             ),
             random=rng,
+            hint=hint,
         )
         self._peers.cluster_id = lambda: self.consensus.core.cluster_id
         self._peers.lost = self.consensus.core.unreachable

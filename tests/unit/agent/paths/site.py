@@ -14,6 +14,7 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.agent import compose as builders
+from rostra.agent.compose.colocated import Colocated
 from rostra.agent.config import load
 from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, Policy, SetAccess, Token
@@ -77,7 +78,7 @@ class Agent:
         views = builders.views.build(process, process.gossip(), catalog)
         process.wiring.handlers.merge(builders.dns.build(process, process.gossip(), views).handlers)
         self.hub = views.hub
-        self._gateway = builders.gateway.build_http(process, views, control_for(process), None, catalog, process.wiring.in_process)
+        self._gateway = builders.gateway.build_http(process, Colocated(views=views, control=control_for(process), catalog=catalog))
 
     async def get(self, url, who):
         reader, writer = await self._gateway.connect()
