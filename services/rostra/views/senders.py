@@ -1,29 +1,56 @@
-"""Tells a gRPC port which callers may write keys, before it reads their requests."""
+"""Tells a gRPC port which calls have a valid token, before it reads their requests. Both classes implement ``intake_turns.Senders``."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Final
+
+from rostra.common.model.access import ANONYMOUS_TOKEN, Token
 
 if TYPE_CHECKING:
-    from rostra.views.callers import Callers
+    from rostra.views.callers import Callers, Rights
+
+KEPT_S: Final = 60.0
+"""How long a deleted token can stay exempt in a process without views. Its requests are still refused."""
 
 
 class CachedSenders:
-    """Implements ``intake.Senders``. Without ``callers``, no token is known. ``default`` returns the token for calls without one."""
+    """Uses the tokens that the views watch. ``default`` returns the token for calls without one."""
 
-    def __init__(self, callers: Callers | None, default: Callable[[], str] = str) -> None:
+    def __init__(self, callers: Callers, default: Callable[[], str] = str) -> None:
         self._callers = callers
         self._default = default
 
-    def may_write_keys(self, secret: str) -> bool | None:
-        if self._callers is None:
-            return None
-        if not self._callers.is_on:
-            return True
+    def is_exempt(self, secret: str) -> bool:
         rights = self._callers.rights_now(secret or self._default())
-        return None if rights is None else rights.may_write_keys
+        return rights is not None and _exempts(rights, secret)
 
-    async def look_up(self, secret: str) -> None:
-        if self._callers is not None:
-            await self._callers.rights(secret or self._default())
+    async def look_up(self, secret: str) -> bool:
+        return _exempts(await self._callers.rights(secret or self._default()), secret)
+
+
+def _exempts(rights: Rights, secret: str) -> bool:
+    """A caller that may write keys needs no token, because it could fill the memory with values anyway."""
+    return rights.may_write_keys or (bool(secret) and rights.permits_anything and rights.caller.accessor_id != ANONYMOUS_TOKEN)
+
+
+class ResolvedSenders:
+    """For a process without views. ``resolve`` reads a token from a catalog, and must not need a leader."""
+
+    def __init__(self, resolve: Callable[[str], Awaitable[Token]]) -> None:
+        self._resolve = resolve
+        self._valid: set[str] = set()
+
+    def is_exempt(self, secret: str) -> bool:
+        return secret in self._valid
+
+    async def look_up(self, secret: str) -> bool:
+        if not secret:
+            return False
+        token = await self._resolve(secret)
+        if token.accessor_id == ANONYMOUS_TOKEN or token.links == Token("").links:
+            return False
+        self._valid.add(secret)
+        asyncio.get_running_loop().call_later(KEPT_S, self._valid.discard, secret)
+        return True

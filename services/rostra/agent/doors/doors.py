@@ -88,15 +88,15 @@ def _tcp_doors(
     """Yields the server port, ``-grpc-addr`` and the port of ``-dev``, after the checks that they share."""
     from rostra.agent.doors.rights import DoorRights, ask_catalog
     from rostra.agent.tls.peer_names import PeerNames
-    from rostra.views.senders import CachedSenders
+    from rostra.views.senders import CachedSenders, ResolvedSenders
 
     settings, roles, identity = process.settings, process.settings.roles, process.identity
     expected = CertificateNames.of(identity.datacenter, settings.dns.domain)
     names, own, members = PeerNames(process.wiring.certificates, expected), process.wiring.certificates.internal_rpc, None
     yield (rights := DoorRights(process, lambda: bool(catalog and catalog.role.access.refusal)))
     has_strangers = rights.is_on and not (own is not None and own.settings.verify_incoming)
-    senders = CachedSenders(hub.callers if hub else None) if has_strangers else None
-    limits = partial(PortLimits, handshake_timeout_s=settings.limits.rpc_handshake_timeout_s, senders=senders)
+    senders = CachedSenders(hub.callers) if hub else ResolvedSenders(rights.resolve)
+    limits = partial(PortLimits, handshake_timeout_s=settings.limits.rpc_handshake_timeout_s, senders=senders if has_strangers else None)
     if settings.admission.is_on and own is not None:
         from rostra.agent.doors.member_check import MemberCheck
 

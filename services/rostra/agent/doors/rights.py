@@ -17,12 +17,16 @@ from rostra.common.access.modes import AccessMode
 from rostra.common.access.questions import Question
 from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
+from rostra.common.model.access import Token
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server, server_address
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.access_replication import AccessReplicationClient
+from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.common.role_clients.messages import Pace
+from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.who_may_call import Right
 from rostra.errors import NoServers, PermissionDenied, RostraError, Unsupported
 from rostra.views.servers import ask_in_turn
@@ -101,6 +105,15 @@ class DoorRights:
         if not any(verdict.allowed for verdict in verdicts):
             lacking = f"{right.resource}:{right.level.word}"
             raise PermissionDenied(f"Permission denied: token with AccessorID '{accessor_id}' lacks permission '{lacking}'")
+
+    async def resolve(self, secret: str) -> Token:
+        """Returns the token with this secret, even without a leader. Raises ``RostraError``."""
+        with acting_for(secret):  # so that the catalog's own port does not queue the call
+            found = await ask_catalog(
+                self._process, lambda channel: AccessClient(channel).own_token(secret, ReadOptions(Consistency.STALE))
+            )
+        token: Token = found.value
+        return token
 
     async def _keep_looking(self) -> None:
         """Polls only while the catalog serves no Watch stream. Such a stream ends whenever the catalog restarts or closes."""

@@ -9,7 +9,7 @@
 ``write_queue``         refuses the writes of clients that exceed the capacity of the cluster
 ``wrapping``            parts for other rules in front of the methods of a door
 ``who_may_call``        who may call each method at each kind of listener; ``gate`` enforces it
-``intake``              limits the requests that a port reads before it has authorized them
+``intake``              limits the requests that a port reads before it has authorized them; ``intake_turns`` is its queue
 ``link_rules``          the methods and fields that may cross a link between clusters
 ``addressee``           refuses a call that is meant for another node or role
 ``failed_logins``       limits the rate of failed logins

@@ -26,6 +26,7 @@ from rostra.common.rpc.followed_calls import for_call
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness, health_handlers
 from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
+from rostra.common.rpc.intake_turns import Senders
 from rostra.common.rpc.reflection import reflection_handlers
 from rostra.common.rpc.status import end_call
 from rostra.common.rpc.targets import only_its_family, to_grpc
@@ -69,7 +70,7 @@ class PortLimits(Struct, frozen=True):
     port: str
     """A key of ``port_budgets.GRPC_SHARES``."""
     handshake_timeout_s: float
-    senders: intake.Senders | None
+    senders: Senders | None
     """None if every caller that completes the handshake is trusted."""
 
 

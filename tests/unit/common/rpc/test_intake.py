@@ -25,14 +25,15 @@ class Senders:
         self.cached = {}
         self.asked = asyncio.Event()
 
-    def may_write_keys(self, secret):
+    def is_exempt(self, secret):
         self.asked.set()
         return self.cached.get(secret)
 
     async def look_up(self, secret):
-        if secret not in ("writer", "reader"):
+        if secret != "valid":
             raise UnknownToken
-        self.cached[secret] = secret == "writer"
+        self.cached[secret] = True
+        return True
 
 
 @pytest.fixture
@@ -80,14 +81,22 @@ async def port(timeout_s):
         yield SimpleNamespace(channel=channel, call=call, arrived=arrived, release=release, senders=senders)
 
 
-async def test_a_large_request_delays_only_its_own_caller(port):
-    calls = [port.call(LARGE) for _ in range(3)]
+async def test_a_huge_request_delays_only_calls_without_a_valid_token(port):
+    calls = [port.call(HUGE) for _ in range(3)]
     await port.arrived.get()
-    for token in ("reader", "writer", "writer", "writer"):
-        calls.append(port.call(LARGE + token.encode(), token))
-        assert (await port.arrived.get()).endswith(token.encode())
+    for _ in range(3):
+        calls.append(port.call(HUGE + b"valid", "valid"))
+        assert (await port.arrived.get()).endswith(b"valid")
     port.release.set()
     assert set(await asyncio.gather(*calls)) == {b"done"}
+
+
+async def test_a_write_that_waits_for_a_leader_gives_up_its_turn(port):
+    waiting = port.call(LARGE)
+    await port.arrived.get()
+    assert await port.channel.unary_unary("/grpc.health.v1.Health/Check")(b"", timeout=30)
+    port.release.set()
+    assert await waiting == b"done"
 
 
 async def test_small_requests_run_concurrently(port):
