@@ -44,9 +44,17 @@ class World:
         self.upstreams.append(await catalog.start(self.transport))
         return catalog
 
-    async def add_hub(self, *, hold_s: float = 60.0, limits: HubLimits | None = None, near: CatalogWriter | None = None) -> Hub:
+    async def add_hub(self, *, hold_s: float = 60.0, limits: HubLimits | None = None, near: CatalogWriter | None = None, hint=None) -> Hub:
         """A hub that is ready and has both lists, where there is a catalog to make it so."""
-        hub = Hub(FixedUpstreams(self.upstreams), IDENTITY, hold_s=hold_s, limits=limits or HubLimits(), near=near, rng=random.Random(1))
+        hub = Hub(
+            FixedUpstreams(self.upstreams),
+            IDENTITY,
+            hold_s=hold_s,
+            limits=limits or HubLimits(),
+            near=near,
+            rng=random.Random(1),
+            hint=hint,
+        )
         self._hubs.append(asyncio.create_task(hub.run()))
         if self.upstreams:
             for names in (NODES, SERVICES):

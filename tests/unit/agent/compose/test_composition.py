@@ -79,6 +79,20 @@ async def test_a_reload_completes_although_its_caller_is_cancelled():
     assert await asyncio.wait_for(applied.get(), 60) == reloader.loaded.settings.logs.level
 
 
+async def test_a_reload_that_cannot_be_stored_changes_nothing():
+    reloader, applied = process_of(after='log_level = "error"').reloader, []
+    before = reloader.loaded
+
+    async def store(level):
+        raise OSError("disk full")
+
+    reloader.register(lambda new: new.logs.level, prepare=lambda level: lambda: applied.append(level), apply=applied.append)
+    reloader.register(lambda new: new.logs.level, commit=store)
+    with pytest.raises(OSError, match="disk full"):
+        await reloader.reload()
+    assert (applied, reloader.loaded) == ([], before)
+
+
 def test_a_level_that_is_reloaded_during_a_monitor_outlasts_it(monkeypatch, caplog):
     root = logging.getLogger("rostra")
     caplog.set_level(logging.INFO, "rostra")

@@ -16,6 +16,7 @@ from rostra.common.rpc.caller import TOKEN
 from rostra.errors import NoLeader, PermissionDenied
 from rostra.v1.sessions_pb2 import ElectRequest
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
+from tests.support.virtual_time import skip
 
 from ..conftest import stop
 from ..guarded import MANAGEMENT, in_process, on_stream, settings, start, token
@@ -48,8 +49,8 @@ async def revoke_before(world, request, what="token"):
     return await task
 
 
-def numbered(number, timeout_s=60.0):
-    return NumberedWrite(number, prepare_write(op("set", b"app/x", b"%d" % number), os.urandom(16)), timeout_s, MANAGEMENT)
+def numbered(number, timeout_s=60.0, secret=MANAGEMENT):
+    return NumberedWrite(number, prepare_write(op("set", b"app/x", b"%d" % number), os.urandom(16)), timeout_s, secret)
 
 
 async def receive(stream, count):
@@ -67,6 +68,28 @@ async def test_a_write_waits_for_the_revocation(world, write, what):
     with pytest.raises(PermissionDenied):
         await revoke_before(world, write(world, op("set", b"app/x", b"after")), what)
     assert value(world) == b"before"
+
+
+async def test_a_round_does_not_cover_a_write_that_arrived_after_it(world):
+    log, secret = world.consensus, await token(world, RULES)
+    accessor = world.role.driver.state.store.access.tokens.find(digest(secret)).accessor_id
+    async with world.streams.write() as stream:
+        await stream.send([numbered(1, secret=secret)])
+        await stream.receive()
+        log.deaf = True
+        log.rounds.clear()
+        await stream.send([numbered(2)])
+        await world.until(lambda: log.rounds)
+        log.ahead = 1  # the leader has now committed the revocation
+        await stream.send([numbered(3, secret=secret)])
+        await skip(0)
+        log.deaf = False
+        log.answer_rounds()
+        await skip(0)
+        log.ahead = 0
+        log.do(RemoveAccess(AccessKind.TOKEN, accessor))
+        errors = {result.sequence: result.error for result in await receive(stream, 2)}
+    assert (errors[2], isinstance(errors[3], PermissionDenied), value(world)) == (None, True, b"2")
 
 
 async def test_so_does_the_check_for_the_ports_of_gossip_and_consensus(world):

@@ -1,0 +1,33 @@
+"""When a hub reuses a barrier (docs/design/processes.md#hints)."""
+
+import pytest
+
+from rostra.common.hints import Hint
+from rostra.common.model.consistency import Consistency
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.parametrize("world", ["in-process"], indirect=True)
+
+
+@pytest.fixture
+def hint():
+    return Hint("consensus", None)
+
+
+@pytest.fixture
+async def hub(world, hint):
+    await world.add_catalog()
+    return await world.add_hub(hint=hint)
+
+
+async def test_a_barrier_does_not_cover_a_commit_after_it_was_sent(world, hub, hint):
+    catalog = world.serving()
+    catalog.barrier_gate.clear()
+    catalog.barriers.clear()
+    sent = hub.barrier(Consistency.DEFAULT)
+    await until(lambda: catalog.barriers)
+    hint.count_change("")
+    catalog.barrier_gate.set()
+    await sent
+    assert hub.barrier_at_once(Consistency.DEFAULT, 1) is None
+    assert await hub.barrier(Consistency.DEFAULT) == hub.barrier_at_once(Consistency.DEFAULT, 1)
