@@ -3,13 +3,13 @@
 import signal
 import socket
 import ssl
-import struct
 import threading
 from contextlib import ExitStack
 
 import grpc
 import pytest
 
+from tests.support.http2 import window
 from tests.support.ports import free_port
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
@@ -20,18 +20,10 @@ from ..harness.deployment import HOST, durable_agent, six_processes
 pytestmark = [pytest.mark.process, pytest.mark.ci]
 
 CHECK = "/grpc.health.v1.Health/Check"
-INITIAL_WINDOW_SIZE = 4
 
 
 def status(channel, token, timeout_s):
     return channel.unary_unary(CHECK).future(b"", timeout=timeout_s, metadata=[("x-consul-token", token)]).code().name
-
-
-def window(connection):
-    """Returns the flow control window of a call, from the server's first frame (RFC 9113, section 6.5)."""
-    connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0")
-    with connection.makefile("rb") as frames:
-        return dict(struct.iter_unpack("!HI", frames.read(int.from_bytes(frames.read(9)[:3]))))[INITIAL_WINDOW_SIZE]
 
 
 @pytest.mark.parametrize("layout", [durable_agent, six_processes])

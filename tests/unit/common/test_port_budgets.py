@@ -67,3 +67,10 @@ def test_a_server_under_systemd_holds_42_500_watchers(limit_files, unit, monkeyp
     monkeypatch.setattr(budget_of("http"), "connections", set(range(42_500)))
     with Numbered() as connection, budget_of("http").admit(connection):
         assert len(budget_of("http").connections) == 42_501
+
+
+def test_no_port_takes_the_last_descriptors_when_other_files_have_outgrown_their_share(limit_files):
+    limit_files(100)
+    with Numbered() as connection:
+        connection.number = 85
+        assert budget_of("http").admit(connection) is None

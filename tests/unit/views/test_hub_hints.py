@@ -31,3 +31,18 @@ async def test_a_barrier_does_not_cover_a_commit_after_it_was_sent(world, hub, h
     await sent
     assert hub.barrier_at_once(Consistency.DEFAULT, 1) is None
     assert await hub.barrier(Consistency.DEFAULT) == hub.barrier_at_once(Consistency.DEFAULT, 1)
+
+
+async def test_a_consistent_read_reuses_no_barrier(hub):
+    await hub.barrier(Consistency.DEFAULT)
+    assert hub.barrier_at_once(Consistency.CONSISTENT, 1) is None
+
+
+async def test_a_barrier_ends_with_its_stream(world, hub):
+    await hub.barrier(Consistency.DEFAULT)
+    catalog = world.serving()
+    catalog.subscribes.clear()
+    catalog.break_watches()
+    await until(lambda: catalog.subscribes)
+    await hub.barrier(Consistency.CONSISTENT)
+    assert hub.barrier_at_once(Consistency.DEFAULT, 1) is None

@@ -191,6 +191,8 @@ async def test_each_path_responds_as_a_consistent_read_does(layout, is_whole, mo
             asked, steps = [each for each in asked if each[0] == "/v1/kv/app/a" or not each[1]], steps[:3]
         if layout == "separate":
             await node.read_by("key view", client, "/v1/kv/app/a")
+            await client.write("/v1/kv/large", bytes(2048))
+            assert {await client.ask("/v1/kv/large") and node.path for _ in range(20)} == {"small read"}
         comparison = Comparison(node)
         for requests in steps:
             for request in requests:

@@ -140,3 +140,20 @@ async def test_a_write_that_times_out_at_the_barrier_is_not_applied_and_harms_no
         world.consensus.answer_rounds()
         assert [result.error for result in await stream.receive()] == [None]
     assert value(world) == b"1"
+
+
+async def test_a_write_that_needs_no_round_does_not_overtake_a_held_one(world):
+    log = world.consensus
+    async with world.streams.write() as stream:
+        await stream.send([numbered(3)])  # a new stream has a round of its own
+        await stream.receive()
+        log.deaf = True
+        log.rounds.clear()
+        await stream.send([numbered(1)])
+        await world.until(lambda: log.rounds)
+        log.deaf, log.knows_at_once = False, True
+        await stream.send([numbered(2)])
+        await skip(0)
+        log.answer_rounds()
+        await receive(stream, 2)
+    assert value(world) == b"2"

@@ -1,6 +1,7 @@
 """A real gRPC port that reads requests in turns."""
 
 import asyncio
+import socket
 from contextlib import AsyncExitStack
 from types import SimpleNamespace
 
@@ -13,6 +14,7 @@ from rostra.common.rpc.doors import Door, PortLimits
 from rostra.common.rpc.handlers import SMALL_REQUEST_BYTES, Handlers
 from rostra.common.rpc.intake import WINDOW_BYTES
 from rostra.errors import UnknownToken
+from tests.support.http2 import window
 from tests.support.ports import free_port
 
 LARGE = bytes(WINDOW_BYTES + 1)
@@ -78,7 +80,7 @@ async def port(timeout_s):
         def call(request, token=""):
             return channel.unary_unary("/t.T/Hold")(request, metadata=[(TOKEN_KEY, token)], wait_for_ready=True)
 
-        yield SimpleNamespace(channel=channel, call=call, arrived=arrived, release=release, senders=senders)
+        yield SimpleNamespace(address=address, channel=channel, call=call, arrived=arrived, release=release, senders=senders)
 
 
 async def test_a_huge_request_delays_only_calls_without_a_valid_token(port):
@@ -155,3 +157,19 @@ async def test_a_cancelled_or_empty_call_gives_up_its_turn(port, data):
     assert await port.channel.stream_unary("/t.T/Hold")(iter(())).code() is grpc.StatusCode.INVALID_ARGUMENT
     port.release.set()
     assert await port.call(b"next") == b"done"
+
+
+@pytest.mark.parametrize("timeout_s", [3600])
+async def test_an_abandoned_huge_request_keeps_its_turn(port):
+    cancelled = port.call(HUGE)
+    await port.arrived.get()
+    cancelled.cancel()
+    waiting = port.call(b"next")
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(port.arrived.get(), 0.2)
+    waiting.cancel()
+
+
+async def test_the_window_keeps_waiting_requests_at_their_clients(port):
+    with socket.create_connection(port.address.split(":"), 60) as connection:
+        assert await asyncio.to_thread(window, connection) == WINDOW_BYTES

@@ -219,3 +219,21 @@ def test_a_commit_needs_the_followers_with_a_grant_and_those_that_have_most_of_t
     assert set(leader.core.needed_to_commit()) == {follower.id, *quick}
     leader.core.hurry("n3", leader.core.commit_index + 1)
     assert set(leader.core.needed_to_commit()) == {follower.id, cluster["n3"].id, cluster["n4"].id}
+
+
+def test_a_follower_publishes_no_hint_while_an_entry_that_it_has_may_be_committed() -> None:
+    cluster, leader, follower = granted()
+    assert follower.core.read_hint(0)[0] == leader.core.commit_index
+    leader.propose(b"a")
+    cluster.deliver(drop=[AppendResponse])
+    assert follower.core.read_hint(0)[0] == 0
+
+
+@pytest.mark.parametrize("reads", [0, 255])
+def test_reads_by_hint_keep_the_grant(reads) -> None:
+    cluster, _, follower = granted()
+    follower.core._held_grant._wanted_from = 10
+    for _ in range(12):
+        follower.core.read_hint(reads)
+        cluster.advance(MEASURED_S / 2)
+    assert follower.core.answers_by_grant(cluster.now) == bool(reads)

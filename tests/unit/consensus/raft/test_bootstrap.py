@@ -35,6 +35,7 @@ from rostra.v1 import common_pb2, consensus_pb2_grpc, raft_pb2, raft_pb2_grpc
 from rostra.version import COMMAND_LEVEL
 from tests.support.connector import PlainConnector
 from tests.support.ports import free_port
+from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
 TIMING = scaled_timing(1)
@@ -297,3 +298,22 @@ async def test_promises_that_contradict_each_other_start_nothing_and_are_named(t
     ):
         await until(lambda: "has promised to start cluster other, another server one" in caplog.text)
         assert first.role.consensus.core.cluster_id == ""
+
+
+@in_virtual_time
+async def test_a_single_server_searches_only_while_gossip_responds() -> None:
+    class LateGossip(Gossip):
+        async def watch_members(self, pool="lan"):
+            await asyncio.sleep(10)
+            async for event in super().watch_members():
+                yield event
+
+    settings = ConsensusSettings(TIMING, expect=1, looks_first=True)
+    role = ConsensusRole(Identity("n1", "n1", "dc1"), settings, LateGossip([]), PlainConnector(), random.Random(1))
+    following = asyncio.create_task(role._servers.run())
+    starting = asyncio.create_task(role._bootstrapper.start_alone())
+    await asyncio.sleep(11)
+    assert not role.consensus.core.cluster_id
+    await asyncio.wait_for(starting, 5)
+    assert role.consensus.core.cluster_id
+    following.cancel()
