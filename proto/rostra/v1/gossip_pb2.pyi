@@ -250,6 +250,7 @@ class GetStatusResponse(_message.Message):
     ADVERTISE_WAN_ADDRESS_FIELD_NUMBER: _builtins.int
     POOLS_FIELD_NUMBER: _builtins.int
     BUILD_FIELD_NUMBER: _builtins.int
+    PINNED_CLUSTER_FIELD_NUMBER: _builtins.int
     server: _builtins.bool
     """Whether this node is a server."""
     advertise_address: _builtins.str
@@ -258,6 +259,8 @@ class GetStatusResponse(_message.Message):
     """Address at which other datacenters reach this node."""
     build: _builtins.str
     """Build as shown in the member list, for example "0.1.0"."""
+    pinned_cluster: _builtins.str
+    """The start of the ID of the only cluster that this server's services accept; empty: any. Since 0.10."""
     @_builtins.property
     def node(self) -> _common_pb2.NodeIdentity:
         """The node's identity."""
@@ -275,10 +278,11 @@ class GetStatusResponse(_message.Message):
         advertise_wan_address: _builtins.str = ...,
         pools: _abc.Iterable[Global___PoolStatus] | None = ...,
         build: _builtins.str = ...,
+        pinned_cluster: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "build", b"build", "node", b"node", "pools", b"pools", "server", b"server"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "build", b"build", "node", b"node", "pinned_cluster", b"pinned_cluster", "pools", b"pools", "server", b"server"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

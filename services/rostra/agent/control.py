@@ -140,7 +140,9 @@ class Control:
         stay_s = LAST_ANSWER_S
         try:
             alone = await self._is_alone()
-            if self.identity.server and not alone:
+            # Without a log there is nothing to drain, and a remaining catalog would remind a restarted gossip of its cluster.
+            has_log = all(each.kind != "log_lost" for process in self.node.listed() for each in process.troubles)
+            if self.identity.server and not alone and has_log:
                 stay_s = self._process.settings.server.leave_drain_time_s
             consensus = self._consensus
             if consensus is None and is_for_all and self.identity.server:

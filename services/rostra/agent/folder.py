@@ -118,7 +118,8 @@ class DataFolder:
 
 def _require_writable(path: Path) -> None:
     if not os.access(path, os.W_OK | os.X_OK, effective_ids=True):
-        raise PermissionError(errno.EACCES, os.strerror(errno.EACCES))
+        code = errno.EROFS if os.statvfs(path).f_flag & os.ST_RDONLY else errno.EACCES
+        raise OSError(code, os.strerror(code))
 
 
 def _user() -> str:

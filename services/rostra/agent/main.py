@@ -217,6 +217,7 @@ class _Agent:
             self._remote_identity = NodeIdentity(self._loaded, wiring, path)
             facts = await self._wait_for("gossip", self._remote_identity.find(partial(_own_identity, settings, None)))
             identity, node_enforces = facts.identity, facts.enforces
+            wiring.follow_cluster(self._remote_identity.cluster)
             if not identity.server and "upstreams.catalog" not in self._loaded.given:
                 settings = wiring.use_servers()
         else:
@@ -243,7 +244,8 @@ class _Agent:
         checked = combine(build_checks(context, built.control, consensus, views, knows_node=knows_node), built.services)
         parts = [*checked.parts, Vitals(checked.measures)]
         if remote is not None:
-            remote.follow(context.tokens, views.discovered if views else None, consensus.role.consensus if consensus else None)
+            engine = consensus.role.consensus if consensus else None
+            remote.follow(built.control.node.own, context.tokens, views.discovered if views else None, engine)
             parts.append(remote)
         certificates, etcd = self._certificates, consensus.etcd_files if consensus else None
         if certificates.all or (etcd and etcd.lifetimes):

@@ -23,6 +23,7 @@ ANSWER_S: Final = 2.0
 _ANY: Final = "any"
 _YES: Final = b"y"
 _NO: Final = b"n"
+_SO_NETNS_COOKIE: Final = 71
 
 
 class SharedPorts(Ports):
@@ -90,6 +91,9 @@ class SharedPorts(Ports):
         if not descriptors:
             return answer == _YES, None
         given = socket.socket(fileno=descriptors[0])
+        if given.family != socket.AF_UNIX and not _is_in_own_network(given):
+            given.close()
+            return False, None
         given.set_inheritable(False)
         given.setblocking(False)
         return True, given
@@ -117,3 +121,10 @@ class SharedPorts(Ports):
         else:
             with own.dup() as copy:  # fails if the role has closed it
                 socket.send_fds(connection, [_YES], [copy.fileno()])
+
+
+def _is_in_own_network(given: socket.socket) -> bool:
+    """Containers can share a directory, but not a network. Only Linux 5.14 and later can tell."""
+    with contextlib.suppress(OSError), socket.socket(given.family) as own:
+        return given.getsockopt(socket.SOL_SOCKET, _SO_NETNS_COOKIE, 8) == own.getsockopt(socket.SOL_SOCKET, _SO_NETNS_COOKIE, 8)
+    return True

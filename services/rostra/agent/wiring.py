@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import cast
 
@@ -34,6 +34,14 @@ class Wiring:
         self._addressed: dict[str, AddressedChannel] = {}
         self._elsewhere: dict[str, SecureConnector] = {}
         self._channels: dict[tuple[str, bool], aio.Channel] = {}
+        self._cluster: Callable[[], str] = str
+
+    def follow_cluster(self, source: Callable[[], str]) -> None:
+        self._cluster = source
+
+    def cluster(self) -> str:
+        """Returns the cluster that gossip has pinned, which each call to another role names. It is empty if there is none."""
+        return self._cluster()
 
     def use_servers(self) -> Settings:
         """For a single role whose node turns out to be a client: it finds the catalogs by gossip, unless the data folder has one (an
@@ -79,7 +87,7 @@ class Wiring:
 
     def _addressed_channel(self, role: str) -> AddressedChannel:
         if role not in self._addressed:
-            self._addressed[role] = AddressedChannel(self.unaddressed(role))
+            self._addressed[role] = AddressedChannel(self.unaddressed(role), self.cluster)
         return self._addressed[role]
 
     def held(self, role: str, stand_in: StandIn | None = None) -> aio.Channel:
@@ -100,7 +108,7 @@ class Wiring:
             return FixedUpstreams([Upstream("in-process", self.in_process)])
         if len(addresses := self.addresses("catalog")) == 1:
             return FixedUpstreams([Upstream(addresses[0], self.channel("catalog"))])
-        return FixedUpstreams([Upstream(address, self.channel_at("catalog", address)) for address in self.addresses("catalog")])
+        return FixedUpstreams([Upstream(each, AddressedChannel(self.channel_at("catalog", each), self.cluster)) for each in addresses])
 
     def connect_elsewhere(self, address: str, datacenter: str) -> aio.Channel:
         """Returns a channel to a server of another datacenter, whose certificate names that datacenter."""

@@ -32,6 +32,8 @@ class Place(Struct, frozen=True):
     is_server: bool
     is_enough: bool = False
     is_wan: bool = False
+    is_pinned: bool = False
+    """It is a server that keeps its first cluster until it leaves."""
 
 
 class Belonging:
@@ -40,7 +42,7 @@ class Belonging:
 
     def __init__(self, name: str, place: Place, cluster: str, *, has_addresses: bool) -> None:
         self.place = place
-        self.cluster = "" if place.is_server else cluster
+        self.cluster = "" if place.is_server and not place.is_pinned else cluster
         self._name = name
         self._has_addresses = has_addresses
         self._servers: dict[str, str | None] = {}
@@ -68,7 +70,8 @@ class Belonging:
         before = (self._servers.get(member.name, False), self.cluster, len(self._own_servers))
         datacenter, tag = member.tags.get("dc", ""), member.tags.get(CLUSTER_TAG)
         if member.name == self._name:
-            self.cluster = (tag or "") if self.place.is_server else self.cluster
+            if self.place.is_server and not (self.place.is_pinned and self.cluster):
+                self.cluster = tag or ""
         elif (
             member.status is MemberStatus.ALIVE
             and is_server(member.tags, datacenter)

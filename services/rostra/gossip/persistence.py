@@ -69,15 +69,15 @@ class Persistence:
             await self._peers_changed.wait()
             self._peers_changed.clear()
             if self._storage is not None:
-                await self._start_saving_peers()
+                await self.start_saving_peers()
             await asyncio.sleep(_PEERS_EVERY_S)
 
     async def save_peers(self) -> None:
         """Writes the known peers. A stalled disk delays neither a leave nor a stop for long."""
         if self._storage is not None:
-            await asyncio.wait([self._start_saving_peers()], timeout=_PATIENCE_S)
+            await asyncio.wait([self.start_saving_peers()], timeout=_PATIENCE_S)
 
-    def _start_saving_peers(self) -> asyncio.Future[None]:
+    def start_saving_peers(self) -> asyncio.Future[None]:
         return _in_order(partial(self._write, self._peers()))
 
     def _write(self, peers: KnownPeers) -> None:

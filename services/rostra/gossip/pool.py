@@ -146,6 +146,9 @@ class Pool:
         self._name_lost: asyncio.Future[Conflict] | None = None
         self._belonging: Belonging | None = None
         self._takes_over_until = 0.0
+        self._is_pinned = config.place is not None and config.place.is_pinned
+        known = self._persistence.load_peers() if self._is_pinned else self._known
+        self.pinned_cluster = "" if known.has_left else known.cluster
 
     def bind(self) -> Address:
         """Reads the keyring and binds the address, so that problems with either are found before anything starts. ``run`` calls this if the
@@ -207,7 +210,8 @@ class Pool:
         self._unheard = dict(known.members)
         if config.place is not None:
             has_addresses = bool(config.start_join or config.retry_join)
-            self._belonging = Belonging(config.name, config.place, known.cluster, has_addresses=has_addresses)
+            cluster = self.pinned_cluster if self._is_pinned else known.cluster
+            self._belonging = Belonging(config.name, config.place, cluster, has_addresses=has_addresses)
         envelope = Envelope(
             entropy=os.urandom,
             keyring=self._keyring,
@@ -450,6 +454,9 @@ class Pool:
         if now < self._takes_over_until:
             self._belonging.take_over(self.members())
         self._belonging.settle(is_led=is_led)
+        if self._is_pinned and self.pinned_cluster != self._belonging.cluster:
+            self.pinned_cluster = self._belonging.cluster
+            self._persistence.start_saving_peers()
         own = self.local_member().tags
         if (tags := {**own, **self._belonging.tags}) != own:
             with contextlib.suppress(BadRequest):  # an operator has filled the tags; the views then compare the Hellos of the servers

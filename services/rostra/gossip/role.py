@@ -61,6 +61,9 @@ class GossipRole:
         """Whether every pool is running."""
         return all(pool.ready.is_set() for pool in self.pools.values())
 
+    def pinned_cluster(self) -> str:
+        return self.pools[LAN].pinned_cluster
+
     async def start(self) -> None:
         """Binds all pools. Raises an error that names the unusable address or keyring."""
         for name, pool in self.pools.items():

@@ -117,6 +117,8 @@ class GossipBackend(Protocol):
     @property
     def pools(self) -> Mapping[str, GossipPool]: ...
 
+    def pinned_cluster(self) -> str: ...
+
     def pool_stats(self, name: str) -> Mapping[str, str]: ...
 
     def is_settled(self, name: str) -> bool: ...
@@ -143,6 +145,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
             advertise_address=who.address,
             advertise_wan_address=who.wan_address,
             build=VERSION,
+            pinned_cluster=self._gossip.pinned_cluster(),
             pools=[
                 gossip_pb2.PoolStatus(
                     pool=_POOLS[name],

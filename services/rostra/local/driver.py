@@ -6,7 +6,7 @@ import asyncio
 import logging
 import random
 import time
-from collections.abc import Callable, Set
+from collections.abc import Awaitable, Callable, Set
 from functools import partial
 from typing import Final
 
@@ -67,6 +67,7 @@ class LocalDriver:
         tag_file: TagFile | None = None,
         results: KeptResults | None = None,
         writes: LateWrites | None = None,
+        before_repair: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         self.state = state
         self._ttl_states = ttl_states
@@ -75,7 +76,15 @@ class LocalDriver:
         self._wall = wall
         self._changes = Changes(state, store, self._changed)
         self._push = Push(
-            state, reader, writer, rng, tokens, check_update_interval_s=check_update_interval_s, population=population, tag_file=tag_file
+            state,
+            reader,
+            writer,
+            rng,
+            tokens,
+            check_update_interval_s=check_update_interval_s,
+            population=population,
+            before_repair=before_repair,
+            tag_file=tag_file,
         )
         self._credentials = CredentialRules(tokens)
         self._runs = CheckRuns(

@@ -8,7 +8,7 @@ import logging
 import math
 import random
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from itertools import chain, islice
 from typing import Final, NamedTuple
 
@@ -93,6 +93,7 @@ class Push:
         check_update_interval_s: float,
         population: Callable[[], int] = lambda: 0,
         tag_file: TagFile | None = None,
+        before_repair: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         self.synced = False
         self._state = state
@@ -108,6 +109,7 @@ class Push:
         self._failures = 0
         self._compare_at = 0.0
         self._population = population
+        self._before_repair = before_repair
         self._heard_at = -math.inf
         self._is_silent = False
         self._is_blind = False
@@ -315,6 +317,8 @@ class Push:
         self._keep_tags()
         self._settle(self._callers.keys())
         self._compare_at = loop.time() + full_sync_interval_s(self._population()) * self._rng.uniform(1.0, 1.5)
+        if self._before_repair is not None and self._difference.due(loop.time()):
+            await self._before_repair()  # the differences may be the work of a successor
 
     def _go_on_blind(self, refusal: PermissionDenied, loop: asyncio.AbstractEventLoop) -> None:
         """Without the right to read what the catalog has of this node, everything is sent once for each history, and then only

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -78,6 +78,7 @@ class LocalRole:
         population: Callable[[], int] = lambda: 0,
         has_left: Callable[[], bool] = lambda: False,
         on_service_change: Callable[[], None] = lambda: None,
+        before_repair: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """``tokens`` are those of the agent. ``callers`` knows what the token of a request permits. None: access control is off.
         ``population`` returns the number of agents; 0: unknown. ``has_left`` returns whether the node has left the cluster."""
@@ -102,6 +103,7 @@ class LocalRole:
             writes=self._writes,
             reader=reader,
             population=population,
+            before_repair=before_repair,
             writer=WatchedWriter(writer, callers, self.rights_changed) if callers is not None else writer,
             rng=rng,
             check_update_interval_s=settings.check_update_interval_s,

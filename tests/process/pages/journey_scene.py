@@ -162,6 +162,11 @@ class Traveller(play.Player):
             self._type(f"rm -rf 1/data/{role} 1/data/{role}.* {'1/data/local' * (role == 'gateway')}")
         self._start(role)
         self._until_shown(self._started[-1], "… role API listening…")
+        if self._is_spread and not keeps_key:
+            self._type("! rostra status", until="no Raft log")
+            self._leave([self._running(f"rostra {each}", self._host(each))[0] for each in FIVE])
+            for each in FIVE:
+                self._start(each)
         self._until_healthy(self._count)
         self._type("rostra kv put marker set", until="")
         assert ("greeting:hello" in self._type("rostra kv get -recurse")) is keeps_key

@@ -9,6 +9,7 @@ import socket
 import stat
 import uuid
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -105,3 +106,10 @@ def test_gateways_share_the_sockets_of_their_ports_and_what_waits_there(tmp_path
     with pytest.raises(RostraError, match="runs the role gateway"):
         DataFolder(tmp_path, ["local", "gateway"])
     second.release()
+
+
+def test_a_read_only_volume_is_named(tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "access", lambda *_, **__: False)
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY))
+    with pytest.raises(RostraError, match="Read-only file system"):
+        DataFolder(tmp_path, ["dns"])

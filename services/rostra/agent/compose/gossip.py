@@ -59,6 +59,7 @@ def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) 
         kept_keys=kept_keys,
         on_member_change=partial(hint.count_change, identity.id),
     )
+    process.wiring.follow_cluster(role.pinned_cluster)
     handlers = Handlers()
     handlers.add(add_GossipServiceServicer_to_server, role.servicer)
     return Service(role=role, parts=(hint, role), handlers=handlers, hint=hint)
@@ -109,6 +110,8 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
     gossip, join = settings.gossip, settings.join
     networks = within(gossip.lan_allowed_cidrs)
     is_enough = identity.server and settings.server.voters_expected == 1
+    # A dev server forgets its log at each restart, and a cluster on etcd is renamed after a rollback.
+    is_pinned = identity.server and settings.roles.spans_hosts and not (settings.dev or settings.etcd.is_on)
     return PoolConfig(
         pool="lan",
         name=identity.name,
@@ -127,7 +130,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max, may_stay_alone=is_enough),
         storage=_storage("lan", settings, data),
         rejoins_after_leave=join.rejoin_after_leave,
-        place=Place(identity.datacenter, identity.server, is_enough=is_enough),
+        place=Place(identity.datacenter, identity.server, is_enough=is_enough, is_pinned=is_pinned),
     )
 
 

@@ -17,6 +17,7 @@ from msgspec.structs import asdict
 from rostra.agent.compose.views import Views
 from rostra.agent.context import ProcessContext, Service
 from rostra.agent.control import Control
+from rostra.agent.node.sole_roles import wait_while_replaced
 from rostra.agent.tls.contexts import AgentTls
 from rostra.common.model.servers import consul_service
 from rostra.common.role_clients.gossip import GossipClient
@@ -57,6 +58,9 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         population=hub.population,
         has_left=lambda: control.is_leaving,
         on_service_change=count_change,
+        before_repair=None
+        if process.wiring.is_here("gossip")
+        else partial(wait_while_replaced, process.wiring.channel("gossip"), control.node.own.describe()),
     )
     hub.callers.listen(count_change)  # this service filters the list by the token
     count_change()

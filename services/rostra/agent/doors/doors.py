@@ -18,6 +18,7 @@ from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.credentials import door_credentials
 from rostra.common.model.addresses import host_port
+from rostra.common.model.servers import cluster_tag
 from rostra.common.rpc.addressee import Recipient
 from rostra.common.rpc.batches.serving import with_batches
 from rostra.common.rpc.channels import VANISHED_S
@@ -60,12 +61,17 @@ def build_doors(
     """Yields the listeners in order of start: the TCP ports, the sockets in the data directory, and the metrics port."""
     settings, roles = process.settings, process.settings.roles
     link_methods = cache(partial(catalog.role.link_methods, catalog.handlers, settings.limits.max_link_calls)) if catalog else None
+
+    def cluster() -> str:
+        held = consensus.role.consensus.view.cluster_id if consensus else catalog.role.driver.cluster_id if catalog else ""
+        return cluster_tag(held) or process.wiring.cluster()
+
+    recipient = Recipient(process.identity, roles.run, roles.observer, cluster)
     if consensus or roles.dev_addr or roles.grpc_addr:
-        yield from _tcp_doors(process, control, readiness, consensus, catalog, hub, link_methods)
+        yield from _tcp_doors(process, control, readiness, consensus, catalog, hub, link_methods, recipient)
     if process.folder is not None:
         sockets = [process.folder.socket(role) for role in roles.run]
         marked = _for_marks(process, link_methods, lambda context: True)  # the file mode protects the sockets
-        recipient = Recipient(process.identity, roles.run, roles.observer)
         yield Door(ROLE_API, sockets, _for_agents(process, process.wiring.handlers), readiness, recipient=recipient, marked=marked)
     if address := settings.telemetry.metrics_addr:
         from rostra.agent.node.metrics_port import MetricsPort
@@ -84,6 +90,7 @@ def _tcp_doors(
     catalog: Service[CatalogRole] | None,
     hub: Hub | None,
     link_methods: LinkMethods,
+    recipient: Recipient,
 ) -> Iterator[ProcessDoor]:
     """Yields the server port, ``-grpc-addr`` and the port of ``-dev``, after the checks that they share."""
     from rostra.agent.doors.rights import DoorRights, ask_catalog
@@ -106,9 +113,9 @@ def _tcp_doors(
         served = _for_agents(process, _server_port(process, control, consensus.role, names, rights))
         if members is not None:
             served = members.before(served, Listener.SERVER_PORT, cache(partial(_for_links, process, link_methods)))
-        recipient = Recipient(identity, ("gossip", "consensus", "catalog"))
+        server = Recipient(identity, ("gossip", "consensus", "catalog"), cluster=recipient.cluster)
         yield Door(
-            Listener.SERVER_PORT.value, [address], served, readiness, door_credentials(own), recipient=recipient, limits=limits("server")
+            Listener.SERVER_PORT.value, [address], served, readiness, door_credentials(own), recipient=server, limits=limits("server")
         )
     role_ports = {roles.grpc_addr: _role_door_on_tcp(process, names, rights)} if roles.grpc_addr else {}
     if has_dev_port := bool(roles.dev_addr) and process.folder is not None:
@@ -127,7 +134,7 @@ def _tcp_doors(
             ports=process.ports("dns"),  # a second DNS process shares this port too
             limits=limits("grpc_addr" if address == roles.grpc_addr else "dev"),
             keepalive_s=ROLE_KEEPALIVE_S if consensus else KEEPALIVE_S,
-            recipient=Recipient(identity, roles.run, roles.observer),
+            recipient=recipient,
             marked=_for_marks(process, link_methods, partial(_may_mark, process, names), guard) if guard else None,
         )
 

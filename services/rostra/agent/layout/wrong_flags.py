@@ -1,4 +1,4 @@
-"""Stops a process whose flag leads to another node or role (docs/design/processes.md#identity-checks)."""
+"""Stops a process whose flag leads to another role, node or cluster (docs/design/processes.md#identity-checks)."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ from grpc import aio
 
 from rostra.agent.config import Settings
 from rostra.agent.housekeeping import next_round
-from rostra.agent.layout.identity import ANSWER_S, STALE_NAME_S
+from rostra.agent.layout.identity import ANSWER_S, STALE_NAME_S, derives_id
 from rostra.agent.wiring import Wiring
 from rostra.common.model.identity import Identity
+from rostra.common.model.troubles import OWN_DIRECTORY
 from rostra.common.part import Part
 from rostra.common.rpc.addressee import Addressee, describe_node, reached_instead
 from rostra.common.rpc.health import is_serving
-from rostra.common.rpc.targets import host_name
+from rostra.common.rpc.targets import UNIX, host_name
+from rostra.common.telemetry import troubles
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
@@ -35,7 +37,7 @@ def addressees(settings: Settings, identity: Identity, given: Collection[str]) -
             may_be_foreign = not (identity.server and "gossip" in roles.run)
         if may_be_foreign:
             found.append(Addressee(role))
-        elif "gossip" in (role, *roles.run):  # gossip returns with a new ID if it has lost its data directory
+        elif "gossip" in (role, *roles.run) and not derives_id(settings):
             found.append(Addressee(role, identity.id, (identity.name, identity.datacenter)))
         else:
             found.append(Addressee(role, identity.id))
@@ -54,6 +56,7 @@ class WrongFlag(Part):
         self._is_name = bool(host_name(self._address))
         self._is_confirmed = self._role == "gossip"  # NodeIdentity checks that flag
         """The flag has led to the right process. A later mismatch is the fault of the other process or of DNS."""
+        self._checked_cluster = wiring.cluster()
         self._wrong_since: float | None = None
         wiring.address_to(addressee)
 
@@ -65,13 +68,14 @@ class WrongFlag(Part):
             await asyncio.sleep(ANSWER_S)
 
     async def run(self) -> None:
-        """A name is probed for as long as the process runs, because gRPC would keep a connection to the wrong host."""
-        while self._is_name or not self._is_confirmed:
+        """A TCP address is probed for as long as the process runs, because gRPC would keep a connection to the wrong host."""
+        while not (self._is_confirmed and self._address.startswith(UNIX)):
             await next_round()
             await self._probe()
         await asyncio.Event().wait()  # a part that returns stops the process
 
     async def _probe(self) -> None:
+        cluster = self._wiring.cluster()
         try:
             await is_serving(self._wiring.channel(self._role), timeout_s=ANSWER_S)
         except aio.AioRpcError as error:
@@ -79,16 +83,22 @@ class WrongFlag(Part):
                 self._handle_mismatch(reached)
                 return
         else:
-            self._is_confirmed = True
+            self._is_confirmed, self._checked_cluster = True, cluster
         self._wrong_since = None
+        troubles.clear("wrong_service", source=self)
 
     def _handle_mismatch(self, reached: str) -> None:
         now = asyncio.get_running_loop().time()
-        problem = f"-{self._role} {self._address} leads to {reached}, but this process belongs to {describe_node(self._identity)}"
+        own = describe_node(self._identity, self._wiring.cluster())
+        problem = f"-{self._role} {self._address} leads to {reached}, but this process belongs to {own}"
         may_be_stale = self._is_name and (self._wrong_since is None or now - self._wrong_since < STALE_NAME_S)
-        if not (self._is_confirmed or may_be_stale):
-            raise RostraError(f"{problem}: set -{self._role} to the address of its own {self._role} role, or correct -gossip")
+        has_unchecked_streams = self._is_confirmed and self._checked_cluster != self._wiring.cluster()
+        if has_unchecked_streams or not (self._is_confirmed or may_be_stale):
+            raise RostraError(
+                f"{problem}: set -{self._role} to the address of its own {self._role} role, or correct -gossip. {OWN_DIRECTORY}"
+            )
         if self._wrong_since is None:
             self._wrong_since = now
             log.warning("a name leads to the wrong process: resolving it again", extra={"reason": problem})
+        troubles.report("wrong_service", f"{problem}.", source=self)
         self._wiring.reconnect(self._role)

@@ -4,6 +4,7 @@
 ``link``      the stream from this process to the one with gossip
 ``relay``     the other end of these streams: passes orders on, and tells the servers which roles the node lacks
 ``roster``    the list of processes that the relay keeps
+``sole_roles`` asks gossip whether another process runs consensus or local
 ``isolation`` when the node tells by gossip that it reaches no server
 ``hosts``     the addresses at which a server announces the ports of its other processes
 ``node``      the commands to the whole node, and NodeService

@@ -19,7 +19,7 @@ from rostra.common.part import Part
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.common.rpc.stream_tasks import StreamTasks, write_all
 from rostra.common.rpc.until_first_ends import run_until_first_ends
-from rostra.errors import PermissionDenied, RostraError, Timeout, Unsupported
+from rostra.errors import Conflict, PermissionDenied, RostraError, Timeout, Unsupported
 from rostra.v1.processes_pb2 import NodeProcess, ProcessOrder, ReportRequest, ReportResponse
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 
@@ -61,6 +61,8 @@ class Link(Part):
         self._task = asyncio.create_task(self._keep_reporting(), name="reports to gossip")
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._tried.wait(), FIRST_ANSWER_S)
+        if self._task.done():
+            self._task.result()
 
     async def run(self) -> None:
         assert self._task is not None
@@ -102,6 +104,8 @@ class Link(Part):
                 self._own.gossip_has_ended()
             self._failure = failure
             self._tried.set()
+            if isinstance(failure, Conflict):  # gossip has admitted another process
+                raise failure
             await asyncio.sleep(SILENT_LOOKS * REPORT_S if isinstance(failure, PermissionDenied) else AGAIN_S)
 
     async def _report_until_silence(self) -> None:

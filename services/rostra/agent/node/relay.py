@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import itertools
 import logging
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -25,19 +26,21 @@ from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
 from rostra.agent.node.isolation import Isolation
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
+from rostra.agent.node.sole_roles import RECONNECT_S, SOLE_ROLES, SUCCESSOR
 from rostra.common.beats import next_beat
 from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.identity import Identity
 from rostra.common.model.processes import DOWN_TAG, LOST_LOCAL, ROLES_TAG, ProcessState, RoleProcess, roles_tag
-from rostra.common.model.troubles import NO_SERVER, TROUBLE_TAG, Trouble, trouble_tag
+from rostra.common.model.troubles import KINDS, NO_SERVER, TROUBLE_TAG, Trouble, trouble_tag
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.gossip import LAN, WAN, GossipClient
 from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.until_first_ends import run_until_first_ends
-from rostra.errors import BadRequest, RostraError
+from rostra.common.telemetry import troubles
+from rostra.errors import BadRequest, Conflict, RostraError
 from rostra.v1 import processes_pb2_grpc
 from rostra.v1.agent_pb2 import SetTokenRequest
 from rostra.v1.processes_pb2 import NodeProcess, OrderOutcome, RelayRequest, RelayResponse, ReportResponse
@@ -53,6 +56,8 @@ PROBE_S: Final = 2.0
 ANSWER_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "logs": None}
 """The time that the processes have for an order. For other orders it is ``SHORT_S``."""
 SHORT_S: Final = 2.0
+DOUBLED_S: Final = 3.0
+"""A refused process that has not asked again for this long has gone, or was admitted."""
 MAX_UNSENT: Final = 256
 _REPORTED: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
 _OWN_TAGS: Final = (DOWN_TAG, ROLES_TAG, TROUBLE_TAG, *HOST_TAGS.values())
@@ -68,6 +73,7 @@ class _Stream:
         self.unsent: asyncio.Queue[ReportResponse | None] = asyncio.Queue()
         self.unanswered = 0
         """Reports since the last list."""
+        self.refusal = ""
 
     def send(self, message: ReportResponse | None) -> None:
         if message is not None and message.processes:
@@ -138,6 +144,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         """The version of the roster that the processes have."""
         self._orders: dict[int, _Order] = {}
         self._order_ids = itertools.count(1)
+        self._started_at = self._refused_at = time.monotonic()
 
     @property
     def first_tags(self) -> dict[str, dict[str, str]]:
@@ -164,6 +171,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             tasks.start(self._listen(requests, stream), "reports of a process")
             while (message := await stream.unsent.get()) is not None:
                 yield message
+        if stream.refusal:
+            raise Conflict(stream.refusal)
 
     async def Relay(self, request: RelayRequest, context: Any) -> AsyncIterator[RelayResponse]:  # noqa: N802
         kind = request.order.WhichOneof("kind")
@@ -221,6 +230,9 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                         self._orders[request.order_id].take(process_id, request.outcome)
                     continue
                 process = self._checked(request.process, process_id)
+                if not process_id and (refusal := self._refusal(process)):
+                    stream.refusal = refusal
+                    return
                 if process.state == ProcessState.STOPPED.value:
                     ending = (ProcessState.STOPPED, "it was stopped")
                     return
@@ -241,6 +253,19 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 self._roster.end(process_id, *ending)
                 self._part_with(process_id, ending[1])
                 self._publish()
+
+    def _refusal(self, process: NodeProcess) -> str:
+        """Returns why the process is not admitted, and reports that for as long as it keeps asking. It is empty if it is admitted."""
+        for holder in self._roster.processes:
+            roles = ", ".join(sorted(SOLE_ROLES.intersection(process.roles, holder.roles)))
+            if roles and holder.id != process.id and holder.id in (self._own.id, *self._streams):
+                text = f"{roles} already runs on {holder.host} (PID {holder.pid}), so the one on {process.host} is not admitted"
+                troubles.report("doubled", f"{text}.")
+                self._refused_at = time.monotonic()
+                return f"{text}. {KINDS['doubled'].advice}"
+        if process.id == SUCCESSOR and time.monotonic() < self._started_at + RECONNECT_S:
+            return "gossip has just started, and a predecessor may still reconnect"
+        return ""
 
     def _publish(self) -> None:
         """Sends the list to all processes if it has changed."""
@@ -291,6 +316,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 settled = state if await self._announce() and is_stored else None
             # The roster counts looks as seconds, which matters only for other processes.
             await (next_beat(LOOK_S) if self._elsewhere or len(self._roster.processes) > 1 else next_round())
+            if time.monotonic() > self._refused_at + DOUBLED_S:
+                troubles.clear("doubled")
             self._roster.report(self._own.describe())
             self._roster.look()
 

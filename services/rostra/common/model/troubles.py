@@ -20,6 +20,7 @@ NO_SERVER: Final = "no_server"
 """Only in the tag: what the other nodes are told of ``stale_views`` (``rostra.agent.node.isolation``)."""
 LOST_CLUSTER: Final = "lost_cluster"
 """One server reports it, but it is critical at every node of the datacenter."""
+OWN_DIRECTORY: Final = "Check that each service has its own node's data directory"
 _WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.")
 
 
@@ -133,6 +134,26 @@ KINDS: Final[Mapping[str, Kind]] = {
         "The gossip pool, or the log in etcd, has servers of two clusters.",
         "Stop the server that does not belong here. To let it join, empty its data directory and start it without -bootstrap. On etcd, "
         "give each cluster its own etcd.prefix, and the servers of one cluster the same gossip key and -retry-join.",
+    ),
+    "wrong_service": Kind(
+        "identity",
+        True,
+        "The address of one of the node's services leads to another node or cluster, which refuses the calls.",
+        f"Correct that name or address: names must be unique on a shared network. {OWN_DIRECTORY}.",
+    ),
+    "doubled": Kind(
+        "identity",
+        False,
+        "A second process waits for a role that a node can have only once. It takes over with its own data when the first one stops.",
+        "Stop one of the two. To scale the gateway, add replicas: rostra gateway -servers ADDRESS.",
+    ),
+    "log_lost": Kind(
+        "identity",
+        True,
+        "The server remembers a cluster, but consensus has no Raft log. It does not start an empty cluster.",
+        "Give consensus its data directory back, or start the other servers. To start afresh, run rostra leave and start the services "
+        "again; then restore a backup with rostra snapshot restore FILE. In a secure cluster, start all services with empty "
+        "directories instead, and with -init-from BACKUP to restore.",
     ),
     "no_member": Kind(
         "identity",

@@ -56,6 +56,7 @@ class GossipStatus(Struct, frozen=True):
     identity: Identity
     build: str
     pools: Mapping[str, PoolStatus]
+    pinned_cluster: str = ""
 
 
 class Members(Struct, frozen=True):
@@ -139,9 +140,9 @@ class GossipClient:
         """Raises unless gossip answers in time. The cost does not grow with its members."""
         await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=True), timeout=timeout_s))
 
-    async def get_status(self, timeout_s: float = HOLD_S) -> GossipStatus:
+    async def get_status(self, timeout_s: float = HOLD_S, *, without_pools: bool = False) -> GossipStatus:
         """The identity of the node, and the status of its pools."""
-        answer = await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(), timeout=timeout_s))
+        answer = await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=without_pools), timeout=timeout_s))
         identity = Identity(
             name=answer.node.name,
             id=answer.node.id,
@@ -155,7 +156,7 @@ class GossipClient:
             for one in answer.pools
             if one.pool in _POOL_NAMES
         }
-        return GossipStatus(identity, answer.build, pools)
+        return GossipStatus(identity, answer.build, pools, answer.pinned_cluster)
 
     async def list_members(
         self, pool: str = LAN, status: MemberStatus | None = None, timeout_s: float | None = None, *, name: str = ""

@@ -1,9 +1,9 @@
-"""A call between roles names the role and the node that it is meant for, and the door of any other process refuses it
+"""A call between roles names the role, the node and the cluster that it is meant for, and the door of any other process refuses it
 (docs/design/processes.md#identity-checks). Calls without this metadata are served, and versions before 0.7 ignore it."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Any, Final
 
 import grpc
@@ -17,6 +17,7 @@ from rostra.common.rpc.wrapping import with_behaviour
 from rostra.errors import NotServed
 
 ADDRESSEE_KEY: Final = "x-rostra-addressee-bin"
+CLUSTER_KEY: Final = "x-rostra-cluster"
 REACHED_KEY: Final = "x-rostra-reached-bin"
 """The trailer of a refusal. It describes the process that the call has reached."""
 
@@ -38,9 +39,13 @@ class Recipient(msgspec.Struct, frozen=True):
     roles: tuple[str, ...]
     is_observer: bool = False
     """An observer catalog serves the roles of any node."""
+    cluster: Callable[[], str] = str
+    """Returns the start of the cluster ID. An empty one matches any."""
 
     def accepts(self, metadata: Iterable[tuple[str, Any]]) -> bool:
         """Whether a call with this metadata is meant for this process."""
+        if any(key == CLUSTER_KEY and self.cluster() not in ("", value) for key, value in metadata):
+            return False
         value = next((value for key, value in metadata if key == ADDRESSEE_KEY), None)
         if value is None:
             return True
@@ -57,7 +62,7 @@ class Recipient(msgspec.Struct, frozen=True):
 
     def refusal(self, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
         """Returns a handler that refuses the call as not applied. ``handler`` is None for a method that the door does not have."""
-        reached = f"{', '.join(self.roles)} of {describe_node(self.identity)}"
+        reached = f"{', '.join(self.roles)} of {describe_node(self.identity, self.cluster())}"
         error = NotServed(f"a call between roles reached the wrong process: {reached}")
         trailers = ((DETAIL_KEY, detail_from_error(error).SerializeToString()), (REACHED_KEY, reached.encode()))
 
@@ -72,9 +77,12 @@ class Recipient(msgspec.Struct, frozen=True):
 
 
 class AddressedChannel(TokenChannel):
-    """Adds the addressee, once it is known, to the calls of a connector's channel."""
+    """Adds the addressee and the cluster, once they are known, to the calls of a connector's channel."""
 
-    _metadata: tuple[tuple[str, bytes], ...] = ()
+    def __init__(self, channel: aio.Channel, cluster: Callable[[], str]) -> None:
+        super().__init__(channel)
+        self._cluster = cluster
+        self._metadata: tuple[tuple[str, bytes], ...] = ()
 
     @property
     def refusal(self) -> str:
@@ -87,14 +95,16 @@ class AddressedChannel(TokenChannel):
 
     def _with_metadata(self, method: Any) -> Any:
         def call(*request: Any, metadata: Sequence[tuple[str, str | bytes]] | None = None, **options: Any) -> Any:
+            if cluster := self._cluster():
+                metadata = (*(metadata or ()), (CLUSTER_KEY, cluster))
             return method(*request, metadata=(*(metadata or ()), *self._metadata), **options)
 
         return call
 
 
-def describe_node(identity: Identity) -> str:
+def describe_node(identity: Identity, cluster: str = "") -> str:
     """Names a node in an error message."""
-    return f"node {identity.name} ({identity.id})"
+    return f"node {identity.name} ({identity.id})" + (cluster and f" in cluster {cluster}")
 
 
 def reached_instead(error: aio.AioRpcError) -> str:

@@ -19,7 +19,7 @@ import logging
 import random
 import threading
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -70,7 +70,10 @@ class _TooFewServers(Conflict):
 class Promises:
     """The promise of this server. It is on disk if the server has a data folder."""
 
-    def __init__(self, consensus: Consensus, folder: Path | None, expect: int, *, was_admitted: bool = False) -> None:
+    def __init__(
+        self, consensus: Consensus, folder: Path | None, expect: int, *, was_admitted: bool = False, remembered: Callable[[], str] = str
+    ) -> None:
+        self._remembered = remembered
         self._was_admitted = was_admitted
         self._consensus = consensus
         self._path = folder / "bootstrap-promise" if folder is not None else None
@@ -83,6 +86,11 @@ class Promises:
         """The promised configuration, if there is one."""
         return self._promised
 
+    def require_new_server(self) -> None:
+        """Raises ``Conflict`` if gossip remembers a cluster of this server."""
+        if cluster := self._remembered():
+            raise Conflict(f"a server has lost the Raft log of cluster {cluster}, and starts no other: run rostra status on it")
+
     def promise(self, configuration: Configuration | None, expect: int, first_index: int = 1) -> tuple[Configuration | None, str]:
         """Returns an earlier promise, and the reason for a refusal. An empty reason means that the promise is given, and durable. Without a
         configuration it only returns the earlier promise, if there is one. Call it in a thread."""
@@ -93,6 +101,7 @@ class Promises:
         core = self._consensus.core
         if core.cluster_id:
             return None, f"this server belongs to cluster {core.cluster_id} already"
+        self.require_new_server()
         if self._was_admitted:
             return None, WAS_ADMITTED
         if expect != self._expect and (self._expect or expect < 2):
@@ -189,6 +198,7 @@ class Bootstrapper:
                     return
                 else:
                     await self._check_dev_agents()
+                self._promises.require_new_server()
                 await self._defer_to_lower_id([server for server, status in statuses.items() if not status.cluster_id])
             except RostraError as error:
                 self._waiting.report(f"bootstrap is waiting: {error}")
@@ -251,6 +261,7 @@ class Bootstrapper:
         store, others = self._consensus.core.id, [each for each in self._servers.others() if not each.is_joining_dev]
         if await self._complete_promise(others):
             return
+        self._promises.require_new_server()
         own = Server(store.node_id, self._peers.identity.name, self._own_address, self._expect)
         servers = sorted([own, *others])
         founders = _choose_founders(own, servers)

@@ -77,6 +77,8 @@ class ConsensusSettings(Struct, frozen=True):
     trailing_logs: int = 10_240
     primary_grace_s: float = 2.0
     check_command: CheckCommand = accept_any
+    remembered: Callable[[], str] = str
+    """Returns the cluster that gossip has pinned, if any."""
 
 
 class ConsensusRole:
@@ -121,7 +123,9 @@ class ConsensusRole:
         self._servers = Servers(gossip, identity, book, rng)
         self._peers.by_gossip = self._servers.node_ids
         self.ticket_check = self._peers.ticket_check
-        promises = Promises(self.consensus, settings.folder, settings.expect, was_admitted=settings.was_admitted)
+        promises = Promises(
+            self.consensus, settings.folder, settings.expect, was_admitted=settings.was_admitted, remembered=settings.remembered
+        )
         self._bootstrapper = Bootstrapper(
             consensus=self.consensus,
             promises=promises,

@@ -21,7 +21,7 @@ from rostra.common.model.troubles import KINDS, Trouble
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.telemetry import troubles
-from rostra.errors import BadRequest, RostraError
+from rostra.errors import BadRequest, Conflict, RostraError
 from rostra.v1 import processes_pb2_grpc
 from rostra.v1.processes_pb2 import NodeProcess, ProcessTrouble, ReportRequest
 from tests.support.builders import own_process
@@ -184,3 +184,19 @@ async def test_a_process_with_every_trouble_and_the_longest_texts_still_reports(
             troubles.report(kind, "\U0001f600" * 999, about="\udcff" * 999)
         await world.node(own("dns"))
         assert [len(each.troubles) for each in relay.processes()] == [len(KINDS)] * 2
+
+
+@pytest.mark.parametrize("role", ["consensus", "local"])
+@in_virtual_time
+async def test_a_second_process_is_refused_until_the_first_has_gone(role) -> None:
+    async with running() as world:
+        relay = await world.gossip()
+        first, second = Link(own(role), world.channel), own(role)
+        await first.start()
+        with pytest.raises(Conflict, match=f"{role} already runs.*replicas"):
+            await world.node(second)
+        assert "doubled" in [each.kind for each in relay.processes()[0].troubles]
+        await first.stop()
+        await world.node(second)
+        assert [each.id for each in relay.processes() if role in each.roles] == [second.id]
+    troubles.forget_all()
