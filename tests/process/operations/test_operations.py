@@ -1,0 +1,71 @@
+"""After any operation on one container, a node serves its own cluster's data, or refuses and says why. Then it recovers.
+
+``ROSTRA_FAULTS_SEEDS=1,2`` chooses other random sequences. The containers' logs stay in the test's directory.
+"""
+
+import itertools
+import os
+import random
+import subprocess
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from ..harness import prepared
+from ..harness.program import Program
+from ..pages.journey_scene import FIVE
+from ..pages.launch import NAMESPACE
+
+LIMIT_S = 900
+pytestmark = [pytest.mark.process, pytest.mark.timeout(LIMIT_S + 20), pytest.mark.interop("unshare", "ip")]
+
+STRANGERS = ("namesake", "other")
+OPERATIONS = {
+    "move": [FIVE],
+    "rename": [],
+    "swap": [FIVE[:2], FIVE[2:]],
+    "start_first": [FIVE],
+    "double": [FIVE, ("removed", "succeeds")],
+    "lose": [FIVE],
+    "older_volume": [[role for role in FIVE if role != "consensus"]],  # a Raft server must not forget what it has acknowledged
+    "foreign_volume": [FIVE, STRANGERS],
+    "returns": [FIVE],
+    "wrong_name": [FIVE[:3], STRANGERS],
+}
+"""The choices for each argument."""
+STEPS = [" ".join(words) for name, choices in OPERATIONS.items() for words in itertools.product([name], *choices)]
+IN_CI = [
+    "one: move gossip, start_first dns, double gateway, lose consensus, lose gossip",
+    "one: wrong_name catalog namesake, foreign_volume gateway namesake, restore",
+]
+FIXED = [
+    "one: rename, double gateway gossip, returns gateway freeze, returns consensus, foreign_volume gateway other",
+    "one: without_gossip, plain_gateways, older_volume consensus",
+    "one: empty_volumes, power_cut",
+    "released: upgrade, upgrade 0.9.0",
+    "three: lose consensus, other_catalog, quorum_loss, restore",
+    "secure: move gossip, lose consensus, restore",
+    pytest.param("etcd: move gossip, double consensus, etcd_rollback", marks=pytest.mark.interop("etcd")),
+]
+
+
+def play(folder, mode, steps):
+    if subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("namespaces of our own are not allowed here")
+    with TemporaryDirectory(dir="/tmp") as volumes:  # short enough for socket paths
+        environment = Program([]).environment_in(folder) | {"TMPDIR": volumes}
+        done = prepared.run(folder, environment, [str(folder), mode, *steps], LIMIT_S, module="tests.process.operations.steps")
+    print(done.stdout.decode(), done.stderr.decode()[-5000:])
+    assert done.returncode == 0
+
+
+@pytest.mark.parametrize("sequence", [*(pytest.param(each, marks=pytest.mark.ci) for each in IN_CI), *FIXED])
+def test_a_fixed_sequence(sequence, tmp_path):
+    mode, steps = sequence.split(": ")
+    play(tmp_path, mode, steps.split(", "))
+
+
+@pytest.mark.parametrize("seed", os.environ.get("ROSTRA_FAULTS_SEEDS", "1").split(","))
+@pytest.mark.parametrize("mode", ["one", "three", "secure"])
+def test_a_random_sequence(mode, seed, tmp_path):
+    play(tmp_path, mode, random.Random(f"{mode} {seed}").sample(STEPS, 6))
