@@ -228,7 +228,7 @@ def test_functions_that_some_builds_of_python_lack_are_used_only_where_there_is_
     """These need a newer glibc or kernel than the Pythons of conda-forge and uv were built for."""
     newer = re.compile(r"\bos\.(memfd_create|MFD_|pidfd_|P_PIDFD|eventfd|timerfd|copy_file_range|getrandom|preadv|pwritev|splice|setns)")
     found = {named(path) for path in MODULES if newer.search(path.read_text())}
-    assert found == {f"services/rostra/common/{name}.py" for name in ("hints", "memory_files", "programs/command", "telemetry/log_queue")}
+    assert found == {f"services/rostra/common/{name}.py" for name in ("memory_files", "programs/command", "telemetry/log_queue")}
 
 
 def test_client_commands_import_no_server_library() -> None:
