@@ -99,6 +99,7 @@ class NodeIdentity(Part):
         """The facts of the previous run, if they are known."""
         self._was_refused = False
         self._has_missed_gossip = False
+        self._checked_failures = -1
         self._wrong_since: float | None = None
         self.is_provisional = False
         """The identity comes from the settings alone, so the other roles of the node do not share it."""
@@ -160,7 +161,7 @@ class NodeIdentity(Part):
         """Returns, which stops the process, if the facts have changed."""
         while True:
             with contextlib.suppress(RostraError):
-                if await self._has_changed():
+                if self._checked_failures != self._own.link_failures and await self._has_changed():  # a new gossip breaks the link
                     log.warning("gossip is back, and describes the node differently: this process starts again")
                     self.has_changed = True
                     return
@@ -176,13 +177,15 @@ class NodeIdentity(Part):
 
     async def _has_changed(self) -> bool:
         """Compares the facts with gossip's, and learns the cluster. Once they are confirmed, it ignores the gossip of a stranger."""
-        known = self._facts
+        known, failures = self._facts, self._own.link_failures
         if self._is_confirmed:
             status = await self._gossip.get_status(ANSWER_S, without_pools=True)
             told = replace(known, identity=status.identity, cluster=status.pinned_cluster or known.cluster)
-            would_lose_log = self._settings.dev and self._wiring.is_here("consensus")
+            would_lose_log = self._settings.dev and self._wiring.is_here("consensus") and told != known
             if told.identity.id != known.identity.id or self._is_namesake(told, known) or would_lose_log:
                 return False
+            if status.pinned_cluster or not known.identity.server or self._settings.roles.gossip[0].startswith(UNIX):
+                self._checked_failures = failures  # otherwise gossip may still pin a cluster
         else:
             told = await self._ask()
         if (told.identity, told.enforces) != (known.identity, known.enforces) or _clusters_differ(told.cluster, known.cluster):

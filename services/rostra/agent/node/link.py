@@ -103,6 +103,7 @@ class Link(Part):
             if self._failure is None:
                 self._own.gossip_has_ended()
             self._failure = failure
+            self._own.link_failures += 1
             self._tried.set()
             if isinstance(failure, Conflict):  # gossip has admitted another process
                 raise failure

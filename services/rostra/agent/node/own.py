@@ -53,6 +53,7 @@ class OwnProcess:
         """Set in a process that fetches the secrets for its own folder."""
         self.waits_for = ""
         """Why the process is of no use yet, although its roles are ready."""
+        self.link_failures = 0
         self.disk: ProcessDisk | None = None
         self.parts: Sequence[Role] = ()
         self._services: Sequence[Role] = ()
