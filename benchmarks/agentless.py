@@ -16,7 +16,7 @@ import sys
 import tempfile
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from ipaddress import IPv4Address
 from pathlib import Path
@@ -26,7 +26,7 @@ import psutil
 import rows
 import uvloop
 from fleet_data import http
-from fleet_load import Connection, Door, Http, WrongAnswer
+from fleet_load import Connection, Door, WrongAnswer
 from rows import Row
 from timed_agent import Clock
 
@@ -49,20 +49,20 @@ FIRST_ADDRESS: Final = IPv4Address("127.64.0.1")
 
 
 class Cluster:
-    """Three timed servers with the default timing, and two replicas."""
+    """Servers with the default timing, and the named replicas. The servers are timed unless they run ``program``."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: Site, replicas: Sequence[str] = ("a", "b"), *, servers: int = 3, program: Program | None = None) -> None:
         self._site = site
         site.flags = [flag for flag in site.flags if flag != STABLE_LEADER]
         self.servers: list[Machine] = []
-        for name in ("server-1", "server-2", "server-3"):
-            site.program = Program([sys.executable, str(Path(__file__).with_name("timed_agent.py")), str(site.folder / name)])
+        for name in (f"server-{number + 1}" for number in range(servers)):
+            site.program = program or Program([sys.executable, str(Path(__file__).with_name("timed_agent.py")), str(site.folder / name)])
             if self.servers:
                 self.servers.append(site.machine(name).start("-server", f"-invite={self._invite('-server')}").serves())
             else:
                 self.servers.append(site.first(name))
-        site.program = this_rostra()
-        self.replicas = [self._start_replica(name) for name in ("a", "b")]
+        site.program = program or this_rostra()
+        self.replicas = [self._start_replica(name) for name in replicas]
         self.doors = [self.door(each) for each in self.replicas]
         eventually(lambda: len(self.servers[0].voters()) == len(self.servers), LIMIT_S, "all servers vote")
         rules = 'service_prefix "app-" { policy = "write" }'
@@ -76,7 +76,7 @@ class Cluster:
     def _start_replica(self, name: str) -> Machine:
         site = self._site
         replica = site.machine(name)
-        words = ["gateway", f"-client={replica.host}", f"-invite={self._invite('-edge')}", *site.flags]
+        words = ["gateway", f"-client={replica.host}", f"-data-dir={replica.data}", f"-invite={self._invite('-edge')}", *site.flags]
         words += [f"-servers={each.host}:{site.ports.server}" for each in self.servers]
         words.append('-hcl=agentless { client_address = "X-Forwarded-For" } limits { http_max_conns_per_client = 10000 }')
         replica.processes.append(Running(site.program, site.folder, words))
@@ -116,14 +116,14 @@ class Instances:
         self._token = cluster.token
         self._pools = itertools.cycle([(door, deque[Connection]()) for door in cluster.doors])
 
-    async def register(self) -> None:
+    async def register(self, ttl_s: int = TTL_S) -> None:
         numbers = iter(range(self.count))
 
         async def work() -> None:
             for number in numbers:
-                check = {"TTL": f"{TTL_S}s", "Status": "passing"}
+                check = {"TTL": f"{ttl_s}s", "Status": "passing"}
                 service = {"Name": f"app-{number % SERVICES}", "ID": f"i{number}", "Port": 8080, "Check": check}
-                await self._send(self._request(number, "service/register", service))
+                await self.put(number, "service/register", service)
                 self.alive.add(number)
 
         await asyncio.gather(*(work() for _ in range(REGISTRARS)))
@@ -139,17 +139,16 @@ class Instances:
 
     async def _heartbeat(self, number: int) -> None:
         try:
-            await self._send(self._request(number, f"check/pass/service:i{number}"))
+            await self.put(number, f"check/pass/service:i{number}")
             self.acknowledged += 1
         except (WrongAnswer, OSError) as error:
             if not self.failed:
                 print(f"first failed heartbeat: {error}", file=sys.stderr)
             self.failed += 1
 
-    def _request(self, number: int, path: str, body: object = b"") -> Http:
-        return http("PUT", f"/v1/agent/{path}", body, token=self._token, headers=f"X-Forwarded-For: {FIRST_ADDRESS + number}\r\n")
-
-    async def _send(self, request: Http) -> None:
+    async def put(self, number: int, path: str, body: object = b"") -> None:
+        """Sends a request of an instance to the next replica."""
+        request = http("PUT", f"/v1/agent/{path}", body, token=self._token, headers=f"X-Forwarded-For: {FIRST_ADDRESS + number}\r\n")
         door, idle = next(self._pools)
         while idle and idle[-1].transport.is_closing():
             idle.pop()
@@ -164,6 +163,13 @@ def raft(server: Machine) -> dict[str, str]:
     return dict(server.api.get("/v1/agent/self").json()["Stats"]["raft"])
 
 
+def accepted(leader: Machine) -> float:
+    """Returns the number of heartbeats that the leader has accepted."""
+    return float(
+        re.findall(r"\nrostra_catalog_agentless_heartbeats_total (.*)", leader.api.get("/v1/agent/metrics?format=prometheus").text)[0]
+    )
+
+
 def cpu_s(machine: Machine) -> float:
     return float(sum(psutil.Process(machine.processes[-1].pid).cpu_times()[:2]))
 
@@ -174,11 +180,29 @@ def memory_kb(machine: Machine) -> float:
     return float(memory.rss - memory.shared) / 1000
 
 
+class Results:
+    """Prints each row when it is measured."""
+
+    def __init__(self) -> None:
+        self._rows: list[Row] = []
+
+    def note(self, name: str, value: float, unit: str = "", limit: float | None = None) -> None:
+        self._rows.append(Row(name=name, unit=unit, ours=[value], more_is_better=False, limit=limit))
+        verdict = "" if limit is None else f"limit {limit:g}{', EXCEEDED' if value > limit else ''}"
+        print(f"{name:56} {value:10.3f} {unit:9} {verdict}", flush=True)
+
+    def finish(self, file: Path | None) -> int:
+        """Writes the rows, and returns the exit status."""
+        rows.write(file, self._rows)
+        return int(any(row.limit is not None and row.value > row.limit for row in self._rows))
+
+
 class Measurement:
     """Runs in a thread, so that it does not delay the heartbeats."""
 
     def __init__(self, cluster: Cluster, instances: Instances) -> None:
-        self.rows: list[Row] = []
+        self.results = Results()
+        self._note = self.results.note
         self._cluster = cluster
         self._instances = instances
         self._empty_kb = {each: memory_kb(each) for each in cluster.servers}
@@ -227,13 +251,8 @@ class Measurement:
         self._note(f"{name}: failed heartbeats so far", instances.failed, "")
         self._note(f"{name}: false expiries so far", sum(number in instances.alive for number in cluster.expired()), "", 0)
 
-    def _note(self, name: str, value: float, unit: str, limit: float | None = None) -> None:
-        self.rows.append(Row(name=name, unit=unit, ours=[value], more_is_better=False, limit=limit))
-        verdict = "" if limit is None else f"limit {limit:g}{', EXCEEDED' if value > limit else ''}"
-        print(f"{name:50} {value:9.2f} {unit:9} {verdict}", flush=True)
 
-
-async def measure(cluster: Cluster, count: int) -> list[Row]:
+async def measure(cluster: Cluster, count: int) -> Results:
     instances = Instances(cluster, count)
     measurement = Measurement(cluster, instances)
     async with asyncio.TaskGroup() as group:
@@ -241,7 +260,21 @@ async def measure(cluster: Cluster, count: int) -> list[Row]:
         await instances.register()
         await asyncio.to_thread(measurement.run)
         heartbeats.cancel()
-    return measurement.rows
+    return measurement.results
+
+
+@contextmanager
+def temporary_site(*flags: str) -> Iterator[Site]:
+    """Also raises the limit of open files, because each request that waits has a connection."""
+    _, most_files = psutil.Process().rlimit(psutil.RLIMIT_NOFILE)
+    psutil.Process().rlimit(psutil.RLIMIT_NOFILE, (most_files, most_files))
+    with tempfile.TemporaryDirectory() as directory, site_in(Path(directory), *flags) as site:
+        try:
+            yield site
+        except Exception as error:
+            for machine in site.machines:
+                error.add_note(f"--- {machine.name}\n{machine.output[-1000:]}")
+            raise
 
 
 def main() -> int:
@@ -249,17 +282,8 @@ def main() -> int:
     parser.add_argument("-instances", type=int, default=10_000)
     rows.add_option(parser)
     options = parser.parse_args()
-    _, most_files = psutil.Process().rlimit(psutil.RLIMIT_NOFILE)
-    psutil.Process().rlimit(psutil.RLIMIT_NOFILE, (most_files, most_files))  # each heartbeat that waits for a leader has a connection
-    with tempfile.TemporaryDirectory() as directory, site_in(Path(directory)) as site:
-        try:
-            found = uvloop.run(measure(Cluster(site), options.instances))
-        except Exception as error:
-            for machine in site.machines:
-                error.add_note(f"--- {machine.name}\n{machine.output[-1000:]}")
-            raise
-    rows.write(options.json, found)
-    return int(any(row.limit is not None and row.value > row.limit for row in found))
+    with temporary_site() as site:
+        return uvloop.run(measure(Cluster(site), options.instances)).finish(options.json)
 
 
 if __name__ == "__main__":

@@ -38,7 +38,7 @@ servers:
     endpoints: []
     secret: ""  # a Secret with ca.crt, and with tls.crt and tls.key for authentication. security: init needs it
     user: ""  # log in as this user instead, with the key "password" of that Secret
-  resources:  # enough for 400 MB of data. With roles: applies to the catalog container
+  resources:  # enough for 400 MB of data, or 10,000 agentless instances. With roles: applies to the catalog container
     requests: {cpu: 250m, memory: 256Mi}
     limits: {memory: 1Gi}
   roleResources:  # with roles: applies to each of the other containers
@@ -95,8 +95,8 @@ gatewayReplicas:  # the API and the console, behind the Service rostra-gateway-r
   plainHTTP: false  # serve HTTP in addition to HTTPS, and gRPC without TLS
   clientAddress: ""  # identifies applications that register here: "peer" for pods, or the header of a proxy, such as X-Forwarded-For
   service: {type: ClusterIP, annotations: {}, clusterIP: ""}
-  resources:  # to remove a default, set requests or limits to null
-    requests: {cpu: 100m, memory: 128Mi}
+  resources:  # two replicas serve 1,000 heartbeats per second. To remove a default, set requests or limits to null
+    requests: {cpu: 500m, memory: 128Mi}
     limits: {memory: 512Mi}
 
 dnsReplicas:  # behind the Service rostra-dns-replica, which answers without a token

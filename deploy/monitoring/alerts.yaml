@@ -142,6 +142,22 @@ groups:
           summary: "{{ $labels.job }} refuses new agentless instances. Run rostra status."
           runbook: docs/guides/operate/monitoring.md#rostraagentlesslimitreached
 
+      - alert: RostraHeartbeatsLate
+        expr: sum by (job) (rate(rostra_catalog_agentless_slowed_seconds_total{job=~"rostra.*"}[5m])) > 0.1
+        labels: {severity: warning}
+        annotations:
+          summary: "Heartbeats reach the leader of {{ $labels.job }} late, so dead instances expire late. Run rostra status."
+          runbook: docs/guides/operate/monitoring.md#rostraheartbeatslate
+
+      - alert: RostraAgentlessExpiries
+        expr: >-
+          sum by (job) (increase(rostra_catalog_agentless_expired_checks_total{job=~"rostra.*"}[5m]))
+          >= clamp_min(0.1 * max by (job) (rostra_catalog_agentless_instances{job=~"rostra.*"}), 20)
+        labels: {severity: warning}
+        annotations:
+          summary: "A tenth of the agentless instances of {{ $labels.job }} have expired within five minutes."
+          runbook: docs/guides/operate/monitoring.md#rostraagentlessexpiries
+
       - alert: RostraRegistrationsRefused
         expr: rostra_local_refused_entries{job=~"rostra.*"} > 0
         for: 10m

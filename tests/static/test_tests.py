@@ -19,6 +19,7 @@ MAY_SLEEP = {
     "unit/catalog/streams/dns_client.py",  # likewise
     "unit/agent/paths/expectations.py",  # likewise
     "unit/catalog/acl/members.py",  # likewise
+    "unit/catalog/agentless/replica.py",  # delays only in virtual time
     "unit/consensus/service/servers.py",  # likewise
     "unit/views/fake_catalog.py",  # the heartbeat of a server
     "unit/common/rpc/test_targets.py",  # the delay of a network, for gRPC's own timers

@@ -17,7 +17,7 @@ from rostra.v1 import common_pb2 as rostra_dot_v1_dot_common__pb2
 from rostra.v1 import sessions_pb2 as rostra_dot_v1_dot_sessions__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19rostra/v1/agentless.proto\x12\trostra.v1\x1a\x15rostra/v1/agent.proto\x1a\x16rostra/v1/common.proto\x1a\x18rostra/v1/sessions.proto\"n\n\x14ReportReplicaRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12,\n\x07replica\x18\x02 \x01(\x0b\x32\x1b.rostra.v1.ConnectedReplica\"\x17\n\x15ReportReplicaResponse\"\xdb\x03\n\x18\x43hangeVirtualNodeRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x16\n\x0e\x63lient_address\x18\x02 \x01(\t\x12=\n\x10register_service\x18\x03 \x01(\x0b\x32!.rostra.v1.RegisterServiceRequestH\x00\x12\x41\n\x12\x64\x65register_service\x18\x04 \x01(\x0b\x32#.rostra.v1.DeregisterServiceRequestH\x00\x12\x39\n\x0eregister_check\x18\x05 \x01(\x0b\x32\x1f.rostra.v1.RegisterCheckRequestH\x00\x12=\n\x10\x64\x65register_check\x18\x06 \x01(\x0b\x32!.rostra.v1.DeregisterCheckRequestH\x00\x12;\n\x0fset_maintenance\x18\x07 \x01(\x0b\x32 .rostra.v1.SetMaintenanceRequestH\x00\x12\x39\n\x0e\x63reate_session\x18\x08 \x01(\x0b\x32\x1f.rostra.v1.CreateSessionRequestH\x00\x42\t\n\x07request\"\xb0\x03\n\x19\x43hangeVirtualNodeResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12>\n\x10register_service\x18\x02 \x01(\x0b\x32\".rostra.v1.RegisterServiceResponseH\x00\x12\x42\n\x12\x64\x65register_service\x18\x03 \x01(\x0b\x32$.rostra.v1.DeregisterServiceResponseH\x00\x12:\n\x0eregister_check\x18\x04 \x01(\x0b\x32 .rostra.v1.RegisterCheckResponseH\x00\x12>\n\x10\x64\x65register_check\x18\x05 \x01(\x0b\x32\".rostra.v1.DeregisterCheckResponseH\x00\x12<\n\x0fset_maintenance\x18\x06 \x01(\x0b\x32!.rostra.v1.SetMaintenanceResponseH\x00\x12:\n\x0e\x63reate_session\x18\x07 \x01(\x0b\x32 .rostra.v1.CreateSessionResponseH\x00\x42\n\n\x08response\"\xa1\x01\n\x14SendHeartbeatRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x16\n\x0e\x63lient_address\x18\x02 \x01(\t\x12/\n\nupdate_ttl\x18\x03 \x01(\x0b\x32\x1b.rostra.v1.UpdateTtlRequest\x12\x16\n\x0esender_address\x18\x04 \x01(\t\"X\n\x15SendHeartbeatResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x30\n\nupdate_ttl\x18\x02 \x01(\x0b\x32\x1c.rostra.v1.UpdateTtlResponse\"\x9f\x02\n\x15GetVirtualNodeRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x16\n\x0e\x63lient_address\x18\x02 \x01(\t\x12<\n\rlist_services\x18\x03 \x01(\x0b\x32#.rostra.v1.ListLocalServicesRequestH\x00\x12\x41\n\x10wait_for_service\x18\x04 \x01(\x0b\x32%.rostra.v1.WaitForLocalServiceRequestH\x00\x12\x38\n\x0blist_checks\x18\x05 \x01(\x0b\x32!.rostra.v1.ListLocalChecksRequestH\x00\x42\t\n\x07request\"\xe2\x01\n\x16GetVirtualNodeResponse\x12=\n\rlist_services\x18\x01 \x01(\x0b\x32$.rostra.v1.ListLocalServicesResponseH\x00\x12\x42\n\x10wait_for_service\x18\x02 \x01(\x0b\x32&.rostra.v1.WaitForLocalServiceResponseH\x00\x12\x39\n\x0blist_checks\x18\x03 \x01(\x0b\x32\".rostra.v1.ListLocalChecksResponseH\x00\x42\n\n\x08response2\xf1\x02\n\x10\x41gentlessService\x12^\n\x11\x43hangeVirtualNode\x12#.rostra.v1.ChangeVirtualNodeRequest\x1a$.rostra.v1.ChangeVirtualNodeResponse\x12R\n\rSendHeartbeat\x12\x1f.rostra.v1.SendHeartbeatRequest\x1a .rostra.v1.SendHeartbeatResponse\x12U\n\x0eGetVirtualNode\x12 .rostra.v1.GetVirtualNodeRequest\x1a!.rostra.v1.GetVirtualNodeResponse\x12R\n\rReportReplica\x12\x1f.rostra.v1.ReportReplicaRequest\x1a .rostra.v1.ReportReplicaResponseB1\n\trostra.v1B\x0e\x41gentlessProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19rostra/v1/agentless.proto\x12\trostra.v1\x1a\x15rostra/v1/agent.proto\x1a\x16rostra/v1/common.proto\x1a\x18rostra/v1/sessions.proto\"\xc5\x01\n\x14ReportReplicaRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12,\n\x07replica\x18\x02 \x01(\x0b\x32\x1b.rostra.v1.ConnectedReplica\x12/\n\nheartbeats\x18\x03 \x03(\x0b\x32\x1b.rostra.v1.CarriedHeartbeat\x12\x12\n\nkeeps_pace\x18\x04 \x01(\x08\x12\x10\n\x08\x64\x65lay_ms\x18\x05 \x01(\x04\"S\n\x10\x43\x61rriedHeartbeat\x12\r\n\x05token\x18\x01 \x01(\t\x12\x30\n\x07request\x18\x02 \x01(\x0b\x32\x1f.rostra.v1.SendHeartbeatRequest\"W\n\x15ReportReplicaResponse\x12\x0e\n\x06ttl_ms\x18\x01 \x03(\x04\x12\x18\n\x10takes_heartbeats\x18\x02 \x01(\x08\x12\x14\n\x0c\x65xpects_pace\x18\x03 \x01(\x08\"\xdb\x03\n\x18\x43hangeVirtualNodeRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x16\n\x0e\x63lient_address\x18\x02 \x01(\t\x12=\n\x10register_service\x18\x03 \x01(\x0b\x32!.rostra.v1.RegisterServiceRequestH\x00\x12\x41\n\x12\x64\x65register_service\x18\x04 \x01(\x0b\x32#.rostra.v1.DeregisterServiceRequestH\x00\x12\x39\n\x0eregister_check\x18\x05 \x01(\x0b\x32\x1f.rostra.v1.RegisterCheckRequestH\x00\x12=\n\x10\x64\x65register_check\x18\x06 \x01(\x0b\x32!.rostra.v1.DeregisterCheckRequestH\x00\x12;\n\x0fset_maintenance\x18\x07 \x01(\x0b\x32 .rostra.v1.SetMaintenanceRequestH\x00\x12\x39\n\x0e\x63reate_session\x18\x08 \x01(\x0b\x32\x1f.rostra.v1.CreateSessionRequestH\x00\x42\t\n\x07request\"\xb0\x03\n\x19\x43hangeVirtualNodeResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12>\n\x10register_service\x18\x02 \x01(\x0b\x32\".rostra.v1.RegisterServiceResponseH\x00\x12\x42\n\x12\x64\x65register_service\x18\x03 \x01(\x0b\x32$.rostra.v1.DeregisterServiceResponseH\x00\x12:\n\x0eregister_check\x18\x04 \x01(\x0b\x32 .rostra.v1.RegisterCheckResponseH\x00\x12>\n\x10\x64\x65register_check\x18\x05 \x01(\x0b\x32\".rostra.v1.DeregisterCheckResponseH\x00\x12<\n\x0fset_maintenance\x18\x06 \x01(\x0b\x32!.rostra.v1.SetMaintenanceResponseH\x00\x12:\n\x0e\x63reate_session\x18\x07 \x01(\x0b\x32 .rostra.v1.CreateSessionResponseH\x00\x42\n\n\x08response\"\xb2\x01\n\x14SendHeartbeatRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x16\n\x0e\x63lient_address\x18\x02 \x01(\t\x12/\n\nupdate_ttl\x18\x03 \x01(\x0b\x32\x1b.rostra.v1.UpdateTtlRequest\x12\x16\n\x0esender_address\x18\x04 \x01(\t\x12\x0f\n\x07late_ms\x18\x05 \x01(\x04\"X\n\x15SendHeartbeatResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x30\n\nupdate_ttl\x18\x02 \x01(\x0b\x32\x1c.rostra.v1.UpdateTtlResponse\"\x9f\x02\n\x15GetVirtualNodeRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x16\n\x0e\x63lient_address\x18\x02 \x01(\t\x12<\n\rlist_services\x18\x03 \x01(\x0b\x32#.rostra.v1.ListLocalServicesRequestH\x00\x12\x41\n\x10wait_for_service\x18\x04 \x01(\x0b\x32%.rostra.v1.WaitForLocalServiceRequestH\x00\x12\x38\n\x0blist_checks\x18\x05 \x01(\x0b\x32!.rostra.v1.ListLocalChecksRequestH\x00\x42\t\n\x07request\"\xe2\x01\n\x16GetVirtualNodeResponse\x12=\n\rlist_services\x18\x01 \x01(\x0b\x32$.rostra.v1.ListLocalServicesResponseH\x00\x12\x42\n\x10wait_for_service\x18\x02 \x01(\x0b\x32&.rostra.v1.WaitForLocalServiceResponseH\x00\x12\x39\n\x0blist_checks\x18\x03 \x01(\x0b\x32\".rostra.v1.ListLocalChecksResponseH\x00\x42\n\n\x08response2\xf1\x02\n\x10\x41gentlessService\x12^\n\x11\x43hangeVirtualNode\x12#.rostra.v1.ChangeVirtualNodeRequest\x1a$.rostra.v1.ChangeVirtualNodeResponse\x12R\n\rSendHeartbeat\x12\x1f.rostra.v1.SendHeartbeatRequest\x1a .rostra.v1.SendHeartbeatResponse\x12U\n\x0eGetVirtualNode\x12 .rostra.v1.GetVirtualNodeRequest\x1a!.rostra.v1.GetVirtualNodeResponse\x12R\n\rReportReplica\x12\x1f.rostra.v1.ReportReplicaRequest\x1a .rostra.v1.ReportReplicaResponseB1\n\trostra.v1B\x0e\x41gentlessProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -25,22 +25,24 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'rostra.v1.agentless_pb2', _
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\trostra.v1B\016AgentlessProtoP\001Z\022rostra/v1;rostrav1'
-  _globals['_REPORTREPLICAREQUEST']._serialized_start=113
-  _globals['_REPORTREPLICAREQUEST']._serialized_end=223
-  _globals['_REPORTREPLICARESPONSE']._serialized_start=225
-  _globals['_REPORTREPLICARESPONSE']._serialized_end=248
-  _globals['_CHANGEVIRTUALNODEREQUEST']._serialized_start=251
-  _globals['_CHANGEVIRTUALNODEREQUEST']._serialized_end=726
-  _globals['_CHANGEVIRTUALNODERESPONSE']._serialized_start=729
-  _globals['_CHANGEVIRTUALNODERESPONSE']._serialized_end=1161
-  _globals['_SENDHEARTBEATREQUEST']._serialized_start=1164
-  _globals['_SENDHEARTBEATREQUEST']._serialized_end=1325
-  _globals['_SENDHEARTBEATRESPONSE']._serialized_start=1327
-  _globals['_SENDHEARTBEATRESPONSE']._serialized_end=1415
-  _globals['_GETVIRTUALNODEREQUEST']._serialized_start=1418
-  _globals['_GETVIRTUALNODEREQUEST']._serialized_end=1705
-  _globals['_GETVIRTUALNODERESPONSE']._serialized_start=1708
-  _globals['_GETVIRTUALNODERESPONSE']._serialized_end=1934
-  _globals['_AGENTLESSSERVICE']._serialized_start=1937
-  _globals['_AGENTLESSSERVICE']._serialized_end=2306
+  _globals['_REPORTREPLICAREQUEST']._serialized_start=114
+  _globals['_REPORTREPLICAREQUEST']._serialized_end=311
+  _globals['_CARRIEDHEARTBEAT']._serialized_start=313
+  _globals['_CARRIEDHEARTBEAT']._serialized_end=396
+  _globals['_REPORTREPLICARESPONSE']._serialized_start=398
+  _globals['_REPORTREPLICARESPONSE']._serialized_end=485
+  _globals['_CHANGEVIRTUALNODEREQUEST']._serialized_start=488
+  _globals['_CHANGEVIRTUALNODEREQUEST']._serialized_end=963
+  _globals['_CHANGEVIRTUALNODERESPONSE']._serialized_start=966
+  _globals['_CHANGEVIRTUALNODERESPONSE']._serialized_end=1398
+  _globals['_SENDHEARTBEATREQUEST']._serialized_start=1401
+  _globals['_SENDHEARTBEATREQUEST']._serialized_end=1579
+  _globals['_SENDHEARTBEATRESPONSE']._serialized_start=1581
+  _globals['_SENDHEARTBEATRESPONSE']._serialized_end=1669
+  _globals['_GETVIRTUALNODEREQUEST']._serialized_start=1672
+  _globals['_GETVIRTUALNODEREQUEST']._serialized_end=1959
+  _globals['_GETVIRTUALNODERESPONSE']._serialized_start=1962
+  _globals['_GETVIRTUALNODERESPONSE']._serialized_end=2188
+  _globals['_AGENTLESSSERVICE']._serialized_start=2191
+  _globals['_AGENTLESSSERVICE']._serialized_end=2560
 # @@protoc_insertion_point(module_scope)

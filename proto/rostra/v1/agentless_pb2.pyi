@@ -3,8 +3,10 @@
 isort:skip_file
 Services, checks and sessions of applications that use a gateway replica instead of an agent."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf.internal import containers as _containers
 from rostra.v1 import agent_pb2 as _agent_pb2
 from rostra.v1 import common_pb2 as _common_pb2
 from rostra.v1 import sessions_pb2 as _sessions_pb2
@@ -27,6 +29,13 @@ class ReportReplicaRequest(_message.Message):
 
     HEADER_FIELD_NUMBER: _builtins.int
     REPLICA_FIELD_NUMBER: _builtins.int
+    HEARTBEATS_FIELD_NUMBER: _builtins.int
+    KEEPS_PACE_FIELD_NUMBER: _builtins.int
+    DELAY_MS_FIELD_NUMBER: _builtins.int
+    keeps_pace: _builtins.bool
+    """The replica reports every second if the leader expects that. False in its last report."""
+    delay_ms: _builtins.int
+    """How long the oldest heartbeat or change has waited at the replica."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Deadline, trace."""
@@ -35,19 +44,54 @@ class ReportReplicaRequest(_message.Message):
     def replica(self) -> _common_pb2.ConnectedReplica:
         """The name, version and role of the replica."""
 
+    @_builtins.property
+    def heartbeats(self) -> _containers.RepeatedCompositeFieldContainer[Global___CarriedHeartbeat]:
+        """At most 2,048 heartbeats of the replica's clients."""
+
     def __init__(
         self,
         *,
         header: _common_pb2.RequestHeader | None = ...,
         replica: _common_pb2.ConnectedReplica | None = ...,
+        heartbeats: _abc.Iterable[Global___CarriedHeartbeat] | None = ...,
+        keeps_pace: _builtins.bool = ...,
+        delay_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "replica", b"replica"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "replica", b"replica"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delay_ms", b"delay_ms", "header", b"header", "heartbeats", b"heartbeats", "keeps_pace", b"keeps_pace", "replica", b"replica"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ReportReplicaRequest: _TypeAlias = ReportReplicaRequest  # noqa: Y015
+
+@_typing.final
+class CarriedHeartbeat(_message.Message):
+    """CarriedHeartbeat is a heartbeat in a report. It can restart a TTL, but never causes a write."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOKEN_FIELD_NUMBER: _builtins.int
+    REQUEST_FIELD_NUMBER: _builtins.int
+    token: _builtins.str
+    """The application's token, which alone authorizes the heartbeat; empty: the anonymous token."""
+    @_builtins.property
+    def request(self) -> Global___SendHeartbeatRequest:
+        """Its header is ignored."""
+
+    def __init__(
+        self,
+        *,
+        token: _builtins.str = ...,
+        request: Global___SendHeartbeatRequest | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "token", b"token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CarriedHeartbeat: _TypeAlias = CarriedHeartbeat  # noqa: Y015
 
 @_typing.final
 class ReportReplicaResponse(_message.Message):
@@ -55,12 +99,27 @@ class ReportReplicaResponse(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    TTL_MS_FIELD_NUMBER: _builtins.int
+    TAKES_HEARTBEATS_FIELD_NUMBER: _builtins.int
+    EXPECTS_PACE_FIELD_NUMBER: _builtins.int
+    takes_heartbeats: _builtins.bool
+    """False if the leader, or the server that was called, runs a version before 0.10."""
+    expects_pace: _builtins.bool
+    """The leader expects the next report within a second, and slows the timers of virtual nodes while it is overdue."""
+    @_builtins.property
+    def ttl_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """For each heartbeat, the TTL of its check. 0 or missing: it needs a write or an error, so repeat it with SendHeartbeat."""
+
     def __init__(
         self,
+        *,
+        ttl_ms: _abc.Iterable[_builtins.int] | None = ...,
+        takes_heartbeats: _builtins.bool = ...,
+        expects_pace: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expects_pace", b"expects_pace", "takes_heartbeats", b"takes_heartbeats", "ttl_ms", b"ttl_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -202,10 +261,13 @@ class SendHeartbeatRequest(_message.Message):
     CLIENT_ADDRESS_FIELD_NUMBER: _builtins.int
     UPDATE_TTL_FIELD_NUMBER: _builtins.int
     SENDER_ADDRESS_FIELD_NUMBER: _builtins.int
+    LATE_MS_FIELD_NUMBER: _builtins.int
     client_address: _builtins.str
     """IP address of the application, which selects the virtual node; empty: the shared node."""
     sender_address: _builtins.str
     """For the shared node: the apparent IP address of the application, if known."""
+    late_ms: _builtins.int
+    """The heartbeat's age, if its client no longer gets the response. It then does not overwrite a newer status."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, request ID, deadline, trace."""
@@ -221,10 +283,11 @@ class SendHeartbeatRequest(_message.Message):
         client_address: _builtins.str = ...,
         update_ttl: _agent_pb2.UpdateTtlRequest | None = ...,
         sender_address: _builtins.str = ...,
+        late_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "update_ttl", b"update_ttl"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "header", b"header", "sender_address", b"sender_address", "update_ttl", b"update_ttl"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "header", b"header", "late_ms", b"late_ms", "sender_address", b"sender_address", "update_ttl", b"update_ttl"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

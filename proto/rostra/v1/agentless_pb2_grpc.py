@@ -90,7 +90,8 @@ class AgentlessServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ReportReplica(self, request, context):
-        """ReportReplica tells the leader that a replica is connected. Each replica calls it every 5 s, with its own certificate or token.
+        """ReportReplica tells the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with its
+        own certificate or token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -42,7 +42,9 @@ class AgentlessServiceStub:
     GetVirtualNode: _grpc.UnaryUnaryMultiCallable[_agentless_pb2.GetVirtualNodeRequest, _agentless_pb2.GetVirtualNodeResponse]
     """GetVirtualNode reads the node's services or checks."""
     ReportReplica: _grpc.UnaryUnaryMultiCallable[_agentless_pb2.ReportReplicaRequest, _agentless_pb2.ReportReplicaResponse]
-    """ReportReplica tells the leader that a replica is connected. Each replica calls it every 5 s, with its own certificate or token."""
+    """ReportReplica tells the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with its
+    own certificate or token.
+    """
 
 @_typing.type_check_only
 class AgentlessServiceAsyncStub(AgentlessServiceStub):
@@ -58,7 +60,9 @@ class AgentlessServiceAsyncStub(AgentlessServiceStub):
     GetVirtualNode: _aio.UnaryUnaryMultiCallable[_agentless_pb2.GetVirtualNodeRequest, _agentless_pb2.GetVirtualNodeResponse]  # type: ignore[assignment]
     """GetVirtualNode reads the node's services or checks."""
     ReportReplica: _aio.UnaryUnaryMultiCallable[_agentless_pb2.ReportReplicaRequest, _agentless_pb2.ReportReplicaResponse]  # type: ignore[assignment]
-    """ReportReplica tells the leader that a replica is connected. Each replica calls it every 5 s, with its own certificate or token."""
+    """ReportReplica tells the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with its
+    own certificate or token.
+    """
 
 class AgentlessServiceServicer(metaclass=_abc_1.ABCMeta):
     """AgentlessService applies requests to a virtual node. Gateway replicas call it on the server port (8300), with the application's token.
@@ -95,6 +99,8 @@ class AgentlessServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _agentless_pb2.ReportReplicaRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_agentless_pb2.ReportReplicaResponse, _abc.Awaitable[_agentless_pb2.ReportReplicaResponse]]:
-        """ReportReplica tells the leader that a replica is connected. Each replica calls it every 5 s, with its own certificate or token."""
+        """ReportReplica tells the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with its
+        own certificate or token.
+        """
 
 def add_AgentlessServiceServicer_to_server(servicer: AgentlessServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

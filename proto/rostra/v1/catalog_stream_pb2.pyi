@@ -1843,6 +1843,7 @@ class TrackReplicasResponse(_message.Message):
     DISCONNECTED_FIELD_NUMBER: _builtins.int
     CONNECTED_FIELD_NUMBER: _builtins.int
     GATEWAYS_FIELD_NUMBER: _builtins.int
+    HEARTBEATS_FIELD_NUMBER: _builtins.int
     gateways: _common_pb2.GatewayPresence.ValueType
     """Whether a gateway replica is connected."""
     @_builtins.property
@@ -1857,6 +1858,10 @@ class TrackReplicasResponse(_message.Message):
     def connected(self) -> _containers.RepeatedCompositeFieldContainer[_common_pb2.ConnectedReplica]:
         """The replicas that have recently reported at a server port."""
 
+    @_builtins.property
+    def heartbeats(self) -> _common_pb2.HeartbeatHealth:
+        """Missing before version 0.10."""
+
     def __init__(
         self,
         *,
@@ -1864,10 +1869,11 @@ class TrackReplicasResponse(_message.Message):
         disconnected: _abc.Iterable[_builtins.str] | None = ...,
         connected: _abc.Iterable[_common_pb2.ConnectedReplica] | None = ...,
         gateways: _common_pb2.GatewayPresence.ValueType = ...,
+        heartbeats: _common_pb2.HeartbeatHealth | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["heartbeats", b"heartbeats"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["connected", b"connected", "disconnected", b"disconnected", "gateways", b"gateways", "overdue", b"overdue"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["connected", b"connected", "disconnected", b"disconnected", "gateways", b"gateways", "heartbeats", b"heartbeats", "overdue", b"overdue"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -440,3 +440,33 @@ class ConnectedReplica(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConnectedReplica: _TypeAlias = ConnectedReplica  # noqa: Y015
+
+@_typing.final
+class HeartbeatHealth(_message.Message):
+    """HeartbeatHealth is the leader's view of the heartbeats for virtual nodes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DELAY_MS_FIELD_NUMBER: _builtins.int
+    LATE_REPLICA_FIELD_NUMBER: _builtins.int
+    RECENT_EXPIRIES_FIELD_NUMBER: _builtins.int
+    delay_ms: _builtins.int
+    """How far the slowest gateway replica is behind, while that slows the timers of virtual nodes; otherwise 0."""
+    late_replica: _builtins.str
+    """The name of that replica. Needs operator:read."""
+    recent_expiries: _builtins.int
+    """TTL checks that this leader has expired in the last five minutes. Needs permission to read all nodes and services."""
+    def __init__(
+        self,
+        *,
+        delay_ms: _builtins.int = ...,
+        late_replica: _builtins.str = ...,
+        recent_expiries: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delay_ms", b"delay_ms", "late_replica", b"late_replica", "recent_expiries", b"recent_expiries"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HeartbeatHealth: _TypeAlias = HeartbeatHealth  # noqa: Y015

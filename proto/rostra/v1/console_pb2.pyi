@@ -1755,6 +1755,7 @@ class AgentlessCounts(_message.Message):
     REFUSED_CHECKS_FIELD_NUMBER: _builtins.int
     REACHED_LIMIT_FIELD_NUMBER: _builtins.int
     GATEWAYS_FIELD_NUMBER: _builtins.int
+    HEARTBEATS_FIELD_NUMBER: _builtins.int
     instances: _builtins.int
     """Service instances."""
     unchecked_instances: _builtins.int
@@ -1769,6 +1770,10 @@ class AgentlessCounts(_message.Message):
     """The limit that refuses new registrations; empty if none is reached."""
     gateways: _common_pb2.GatewayPresence.ValueType
     """Whether a gateway replica is connected. Set only if there are instances."""
+    @_builtins.property
+    def heartbeats(self) -> _common_pb2.HeartbeatHealth:
+        """Missing without virtual nodes, and if the leader does not respond or runs a version before 0.10."""
+
     def __init__(
         self,
         *,
@@ -1779,10 +1784,11 @@ class AgentlessCounts(_message.Message):
         refused_checks: _builtins.int = ...,
         reached_limit: _builtins.str = ...,
         gateways: _common_pb2.GatewayPresence.ValueType = ...,
+        heartbeats: _common_pb2.HeartbeatHealth | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["heartbeats", b"heartbeats"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["endless_sessions", b"endless_sessions", "gateways", b"gateways", "instances", b"instances", "reached_limit", b"reached_limit", "refused_checks", b"refused_checks", "unchecked_instances", b"unchecked_instances", "unconfirmed_instances", b"unconfirmed_instances"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["endless_sessions", b"endless_sessions", "gateways", b"gateways", "heartbeats", b"heartbeats", "instances", b"instances", "reached_limit", b"reached_limit", "refused_checks", b"refused_checks", "unchecked_instances", b"unchecked_instances", "unconfirmed_instances", b"unconfirmed_instances"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -53,6 +53,7 @@ TOKENS: Final = Gauge("rostra_catalog_tokens_count", "ACL tokens; auth_method is
 SESSIONS_EXPIRED: Final = Counter("rostra_catalog_expired_sessions", "Sessions that this server invalidated because they were not renewed")
 AGENTLESS_HEARTBEATS: Final = Counter("rostra_catalog_agentless_heartbeats", "Heartbeats from gateway replicas that this leader accepted")
 AGENTLESS_EXPIRED: Final = Counter("rostra_catalog_agentless_expired_checks", "TTL checks on virtual nodes that this leader made critical")
+AGENTLESS_SLOWED: Final = Counter("rostra_catalog_agentless_slowed_seconds", "Time that TTLs on virtual nodes gained from late replicas")
 AGENTLESS_REMOVED: Final = Counter(
     "rostra_catalog_agentless_removed_instances", "Instances on virtual nodes that this leader removed because a TTL check stayed critical"
 )

@@ -26,6 +26,8 @@ CHECKS = "rostra_catalog_checks_by_status_count"
 LAG = "rostra_loop_lag_seconds_count 0+100; rostra_loop_lag_seconds_sum"
 REQUESTS = "consul_client_rpc 0+100; consul_client_rpc_failed"
 DNS = "rostra_dns_answers_total,rcode=NOERROR 0+100; rostra_dns_answers_total,rcode="
+SLOWED = "rostra_catalog_agentless_slowed_seconds_total"
+EXPIRED, INSTANCES = "rostra_catalog_agentless_expired_checks_total", "rostra_catalog_agentless_instances"
 FAILURES = "rostra_rpc_failures_total,code="
 
 
@@ -78,6 +80,11 @@ CASES: dict[str, tuple[list[str], list[str]]] = {
         ["rostra_catalog_agentless_gateway_connected 1; rostra_catalog_agentless_gateway_connected,instance=b NaN"],
     ),
     "RostraAgentlessLimitReached": (["rostra_catalog_agentless_limit_reached 1"], ["rostra_catalog_agentless_limit_reached 0"]),
+    "RostraHeartbeatsLate": ([f"{SLOWED} 0+48"], [f"{SLOWED} 900", f"{SLOWED} 0x37 15 15 15"]),
+    "RostraAgentlessExpiries": (
+        [f"{EXPIRED} 0+30; {INSTANCES} 1000"],
+        [f"{EXPIRED} 0+10; {INSTANCES} 1000", f"{EXPIRED} 0+1; {INSTANCES} 3"],
+    ),
     "RostraRegistrationsRefused": (["rostra_local_refused_entries 1"], ["rostra_local_refused_entries 0"]),
     "RostraCertificateEndsSoon": ([f"{SOON} 1"], [f"{SOON} 0; {LEFT} 130000"]),
     "RostraCertificateEnds": (

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.runners import RUNNER_SERVICE, is_runner, passing_runners
@@ -10,6 +11,10 @@ from rostra.common.model.virtual_nodes import CONFIRM_ALL
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, forbidden
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN
 from rostra.v1.console_pb2 import AgentlessCounts, CountUnrunChecksResponse
+
+WAVE_SHARE: Final = 0.1
+WAVE_COUNT: Final = 20
+"""A wave of expiries needs both this share of the instances and this number, as in the alert ``RostraAgentlessExpiries``."""
 
 
 def of_runners(runners: Sequence[ServiceInstance], *, sees_all: bool) -> Verdict | None:
@@ -54,6 +59,19 @@ def of_agentless(counts: AgentlessCounts) -> Verdict:
             State.WARNING,
             f"No gateway replica is connected: TTL checks expire, but no instance is removed. {text}",
             "Start a gateway replica, or check its connection to port 8300. Upgrade replicas that are older than the servers.",
+        )
+    if delay_ms := counts.heartbeats.delay_ms:
+        return Verdict(
+            State.WARNING,
+            f"Requests from {counts.heartbeats.late_replica or 'a gateway replica'} are {delay_ms / 1000:.1f} s late, "
+            f"so TTLs on virtual nodes run at a fifth of their speed. {text}",
+            "Check the CPU usage of that replica and of the leader, and their connection. A killed replica counts as late for 20 s.",
+        )
+    if (expiries := counts.heartbeats.recent_expiries) >= max(WAVE_COUNT, WAVE_SHARE * counts.instances):
+        return Verdict(
+            State.WARNING,
+            f"{expiries:,} TTL checks have expired in the last five minutes. {text}",
+            "Check whether these applications run, and whether they reach a gateway replica. The leader's log names each check.",
         )
     if counts.reached_limit:
         return Verdict(

@@ -22,13 +22,14 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.proto_keys import session_to_proto
 from rostra.common.model.servers import CLIENT_ROLE, ROLE_TAG
 from rostra.common.model.sessions import Session
-from rostra.common.role_clients.agentless import AgentlessClient
+from rostra.common.role_clients.heartbeat_outbox import HeartbeatOutbox
 from rostra.common.rpc.caller import CLIENT, peer_address, take_token
 from rostra.common.rpc.handlers import SMALL_REQUEST_BYTES, Handlers
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
 from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.gateway.grpc_port.client_address import client_address, sender_address
 from rostra.v1 import agent_pb2, sessions_pb2
+from rostra.v1.agentless_pb2 import SendHeartbeatRequest
 from rostra.v1.sessions_pb2 import CreateSessionRequest
 from rostra.version import VERSION
 from rostra.views.servers import Servers
@@ -48,11 +49,12 @@ _HTTP_CLIENT: Final[ContextVar[tuple[str, str]]] = ContextVar("addresses of the 
 class ReplicaAgent:
     """Implements a part of AgentService, and ``Replica`` of the gateway. ``address_source`` is ``agentless.client_address``."""
 
-    def __init__(self, identity: Identity, servers: Servers, address_source: str = "") -> None:
+    def __init__(self, identity: Identity, servers: Servers, outbox: HeartbeatOutbox, address_source: str = "") -> None:
         self._identity = identity
         self._servers = servers
+        self._outbox = outbox
         self._address_source = address_source
-        self._client = AgentlessClient(servers)
+        self._client = outbox.client
         self._warned_at = -math.inf
 
     @property
@@ -124,7 +126,10 @@ class ReplicaAgent:
     async def _pass_on(self, kind: str, request: Any, context: Any, wait_s: float = 0.0) -> Any:
         address, sender = self._addresses(context)
         try:
-            return await self._client.call(address, kind, request, wait_s=wait_s, sender=sender)
+            if kind == "update_ttl":
+                heartbeat = SendHeartbeatRequest(client_address=address, update_ttl=request, sender_address=sender)
+                return (await self._outbox.send(heartbeat)).update_ttl
+            return await self._client.call(address, kind, request, wait_s=wait_s)
         except Unsupported as error:
             if not getattr(request, "paged", True):  # the list may be too large instead
                 raise

@@ -19,7 +19,6 @@ from rostra.agent.compose.colocated import Colocated
 from rostra.agent.compose.gateway_settings import gateway_settings, grpc_settings, http_limits
 from rostra.agent.compose.views import Views
 from rostra.agent.context import ProcessContext, Service
-from rostra.agent.control import Control
 from rostra.agent.node.node import NodeServicer
 from rostra.agent.node.server_roles import ServerRoles
 from rostra.agent.process import Door
@@ -58,7 +57,7 @@ if TYPE_CHECKING:
 def build(process: ProcessContext, colocated: Colocated) -> Gateway:
     settings, handlers = process.settings, Handlers()
     views, control, readiness = colocated.views, colocated.control, colocated.readiness
-    local, agent = _reach_local(process, views, control, handlers)
+    local, agent = _reach_local(process, colocated, handlers)
     role = build_http(process, colocated, local=local, replica=agent)
     xds = _build_xds(process, views, handlers)
     node = NodeServicer(control.node, process.identity.name, partial(present_caller, views.hub.callers))
@@ -151,14 +150,15 @@ def build_http(
     return role
 
 
-def _reach_local(process: ProcessContext, views: Views, control: Control, handlers: Handlers) -> tuple[aio.Channel, ReplicaAgent | None]:
+def _reach_local(process: ProcessContext, colocated: Colocated, handlers: Handlers) -> tuple[aio.Channel, ReplicaAgent | None]:
     """Returns the channel to AgentService. A replica implements it itself: that servicer is added to ``handlers``, and returned too."""
+    views, control = colocated.views, colocated.control
     agent = stand_in = None
-    if process.is_nodeless:
+    if colocated.replica:
         from rostra.gateway.grpc_port.replica_servicer import NO_AGENT, ReplicaAgent
         from rostra.local.control_servicer import ControlServicer
 
-        agent = ReplicaAgent(process.identity, views.servers, process.settings.agentless.client_address)
+        agent = ReplicaAgent(process.identity, views.servers, colocated.replica.outbox, process.settings.agentless.client_address)
         describe = ControlServicer(control, process.identity.name, process.tokens, views.hub.callers).GetSelf
         handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, refusing_the_rest(agent_pb2, NO_AGENT, agent, GetSelf=describe))
     elif process.settings.roles.may_lack_local:

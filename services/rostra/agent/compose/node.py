@@ -153,7 +153,7 @@ def build_checks(
         if is_on_network and identity.server and (consensus or wiring.is_here("gossip")):
             from rostra.agent.layout.role_links import RoleLink
 
-            parts.append(link := RoleLink(role, wiring.channel(role), node, engine))
+            parts.append(link := RoleLink(role, wiring, node, engine))
             if not consensus:  # its process reports "unreachable" instead
                 measures[trouble] = link.lag
     if settings.admission.is_on and wiring.is_here("gossip") and not wiring.is_here("local"):

@@ -177,7 +177,7 @@ def _server_port(
         if names.can_tell:
             return Standing.YES if names.proves(peer, context.auth_context()) else Standing.NO
         if rights.is_on:
-            return await consensus.ticket_check.standing(context)
+            return await consensus.ticket_check.standing(context, needs_ticket=peer is Peer.AGENT)
         return Standing.FOR_NOW if rights.may_change else Standing.YES
 
     if settings.acl.enabled and not names.can_tell:

@@ -23,6 +23,7 @@ from rostra.common.model.servers import is_server, reads_host_tags, server_addre
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.closed_connections import has_open_connections
+from rostra.common.rpc.health import is_only_busy
 from rostra.common.rpc.targets import UNIX
 from rostra.consensus.service.engine import Engine
 from rostra.consensus.service.stalls import ANNOUNCED_PORT
@@ -108,6 +109,9 @@ class AnnouncedPort(Part):
             await self.stop()
             self._channels[address] = wiring.connector.connect(address)
         if not (error := await _error_of_read(self._channels[address])):
+            return ""
+        path = (address,) if wiring.is_here("catalog") else (address, *wiring.addresses("catalog")[:1])
+        if await is_only_busy(error, wiring.connector.connect, *path):
             return ""
         if self._channels[address].get_state() is not grpc.ChannelConnectivity.READY and not await self._do_others_connect():
             if address.rpartition(":")[2] != str(self._settings.ports.server):

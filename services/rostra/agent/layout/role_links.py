@@ -8,15 +8,15 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from grpc import aio
-
 from rostra.agent.node.node import Node
+from rostra.agent.wiring import Wiring
 from rostra.common.beats import next_beat
 from rostra.common.model.lag import Lag
 from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.consensus import ConsensusClient
+from rostra.common.rpc.health import is_only_busy
 from rostra.errors import RostraError
 from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
@@ -31,9 +31,10 @@ RESPONSE_S: Final = 2.0
 class RoleLink(Part):
     """The connection to ``role``, which is ``consensus`` or ``catalog``."""
 
-    def __init__(self, role: str, channel: aio.Channel, node: Node, engine: Engine | None) -> None:
+    def __init__(self, role: str, wiring: Wiring, node: Node, engine: Engine | None) -> None:
         self.name = f"link to {role}"
-        self._channel = channel
+        self._wiring = wiring
+        self._channel = wiring.channel(role)
         self._node = node
         self._engine = engine
         self._role = role
@@ -51,7 +52,8 @@ class RoleLink(Part):
             try:
                 await self._call()
             except RostraError as error:
-                self._lag = Lag((self.lag() or Lag(began, "")).since, f"{error}.")
+                is_busy = await is_only_busy(str(error), self._wiring.connector.connect, self._wiring.addresses(self._role)[0])
+                self._lag = None if is_busy else Lag((self.lag() or Lag(began, "")).since, f"{error}.")
             else:
                 self._lag = None
             self._publish()

@@ -1,43 +1,68 @@
-"""Tells the leader that this replica is connected, and which version it runs."""
+"""Tells the leader that this replica is connected and which version it runs, and delivers the heartbeats of its clients."""
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
 
-from rostra.common.beats import next_beat
-from rostra.common.model.virtual_nodes import REPORT_S
+from rostra.common.beats import until_beat_s
+from rostra.common.model.virtual_nodes import PACE_S, REPORT_S
 from rostra.common.part import Part
 from rostra.common.role_clients.agentless import AgentlessClient
+from rostra.common.role_clients.heartbeat_outbox import HeartbeatOutbox
 from rostra.common.rpc.caller import acting_for
-from rostra.errors import PermissionDenied, RostraError
+from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
+from rostra.errors import PermissionDenied
+from rostra.v1.agentless_pb2 import ReportReplicaRequest
 from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.views.activity import IS_BACKGROUND
 
 log = logging.getLogger("rostra.agent")
 
+PAUSE_S: Final = 0.005
+"""The pause after a report for each heartbeat in it, because a report costs the leader as much as fifty heartbeats."""
+MAX_PAUSE_S: Final = 0.075
+
 
 class Reports(Part):
-    """``token`` returns the replica's own token, which it needs if it has no certificate."""
+    """Only one report is in flight, so the reports grow with the leader's delay. ``token`` returns the replica's own token."""
 
     name = "replica reports"
 
-    def __init__(self, replica: ConnectedReplica, client: AgentlessClient, token: Callable[[], str]) -> None:
+    def __init__(self, replica: ConnectedReplica, client: AgentlessClient, token: Callable[[], str], hold_s: float = HOLD_S) -> None:
+        self.outbox = HeartbeatOutbox(client, call_limit_s(hold_s))
         self._replica = replica
-        self._client = client
         self._token = token
+        self._has_warned = False
 
     async def run(self) -> None:
-        IS_BACKGROUND.set(True)
-        has_warned = False
-        while True:
-            try:
-                with acting_for(self._token()):
-                    await self._client.report(self._replica)
-            except PermissionDenied as error:
-                if not has_warned:
-                    log.warning("the servers refuse this replica's reports: give acl.tokens.agent node:read", extra={"reason": str(error)})
-                has_warned = True
-            except RostraError as error:
-                log.debug("replica report failed", extra={"reason": str(error)})
-            await next_beat(REPORT_S)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.outbox.send_single_calls(), name="single heartbeats")
+            while True:
+                IS_BACKGROUND.set(not self.outbox.is_paced)
+                await self._report(request := ReportReplicaRequest(replica=self._replica, keeps_pace=self._replica.is_gateway))
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(until_beat_s(PACE_S if self.outbox.is_paced else REPORT_S)):
+                        await asyncio.sleep(
+                            MAX_PAUSE_S if self.outbox.report_error else min(PAUSE_S * len(request.heartbeats), MAX_PAUSE_S)
+                        )
+                        await self.outbox.wants_report.wait()
+
+    async def stop(self) -> None:
+        """Delivers the last heartbeats, and tells the leader not to wait for another report."""
+        if self.outbox.is_paced:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(PACE_S):
+                    await self._report(ReportReplicaRequest(replica=self._replica))
+
+    async def _report(self, request: ReportReplicaRequest) -> None:
+        with acting_for(self._token()):
+            await self.outbox.report(request)
+        if isinstance(error := self.outbox.report_error, PermissionDenied) and not self._has_warned:
+            log.warning("the servers refuse this replica's reports: give acl.tokens.agent node:read", extra={"reason": str(error)})
+            self._has_warned = True
+        elif error:
+            log.debug("replica report failed", extra={"reason": str(error)})

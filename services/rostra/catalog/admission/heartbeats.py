@@ -14,7 +14,7 @@ from rostra.common.role_clients.calls import answer_of
 from rostra.errors import NotLeader, RostraError, Unsupported
 from rostra.v1.catalog_stream_pb2 import TrackReplicasRequest, TrackReplicasResponse
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
-from rostra.v1.common_pb2 import GATEWAY_PRESENCE_UNKNOWN, ConnectedReplica
+from rostra.v1.common_pb2 import GATEWAY_PRESENCE_UNKNOWN
 
 LEADER_TIMEOUT_S: Final = 1.0
 
@@ -37,10 +37,6 @@ class Heartbeats:
             return isinstance(error, Unsupported)  # a leader of version 0.6 expects no heartbeats
         return True
 
-    async def report(self, replica: ConnectedReplica) -> None:
-        """Records a report that has arrived at the server port. Raises ``RostraError``."""
-        await self._ask_leader(TrackReplicasRequest(report=replica))
-
     async def survey(self) -> TrackReplicasResponse:
         """Returns what the leader knows about the replicas."""
         try:
@@ -61,7 +57,7 @@ class Heartbeats:
         if self._term != leadership.term:  # another server may have received the heartbeats meanwhile
             self._term, self._last = leadership.term, {}
         now = asyncio.get_running_loop().time()
-        if request.HasField("report"):
+        if request.HasField("report"):  # from a follower before version 0.10
             self.presence.report(request.report, now)
             return TrackReplicasResponse()
         if request.name not in self._last:
@@ -77,6 +73,7 @@ class Heartbeats:
             disconnected=[name for name, (_, is_disconnected) in self._last.items() if is_disconnected],
             connected=self.presence.replicas(now),
             gateways=self.presence.gateways(now),
+            heartbeats=self.presence.health(now),
         )
 
     async def _ask_leader(self, request: TrackReplicasRequest) -> TrackReplicasResponse:

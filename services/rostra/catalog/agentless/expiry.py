@@ -49,6 +49,9 @@ class VirtualExpiry:
         self._timers.restart()
         self._presence.restart()
 
+    def is_behind(self) -> bool:
+        return self._presence.health(asyncio.get_running_loop().time()).delay_ms > 0
+
     def step(self, store: Store, term: int, now: float) -> float | None:
         self._presence.observe(asyncio.get_running_loop().time())
         has_more = self._timers.follow(store, now)
@@ -80,7 +83,7 @@ class VirtualExpiry:
             command = Transaction((CheckOperation(CatalogVerb.DELETE_CAS, check), removal))
         else:
             command = result_command(check, HealthStatus.CRITICAL, expired_output(self._timers.with_output(check).output))
-        self._write(store, key[0], ids, command, term, partial(_report, check))
+        self._write(store, key[0], ids, command, term, partial(_report, check, self._presence))
 
     def _sweep(self, store: Store, node: str, term: int) -> None:
         """Removes a node that is empty, and gives an ID to one that version 0.7 has stored."""
@@ -109,11 +112,12 @@ def result_command(check: Check, status: HealthStatus, output: str) -> Transacti
     return Transaction((CheckOperation(CatalogVerb.CAS, replace(check, status=status, output=output)),))
 
 
-def _report(check: Check) -> None:
+def _report(check: Check, presence: Presence) -> None:
     fields = {"node": check.node, "service": check.service_id, "check": check.check_id}
     if check.status is HealthStatus.CRITICAL:
         metrics.AGENTLESS_REMOVED.inc()
         log.info("instance deregistered: critical for too long", extra=fields)
     else:
         metrics.AGENTLESS_EXPIRED.inc()
+        presence.note_expiry(asyncio.get_running_loop().time())
         log.info("check expired: no heartbeat", extra=fields)

@@ -6,6 +6,8 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from time import perf_counter
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -28,19 +30,23 @@ from rostra.common.access.levels import Level
 from rostra.common.agent_api import messages, rules
 from rostra.common.agent_api.guard import Guard
 from rostra.common.model.authors import client_author
-from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, Node, Registration, maintenance_check_id
+from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, maintenance_check_id
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import CatalogVerb, CheckOperation, Transaction
 from rostra.common.model.proto import service_from_proto
 from rostra.common.model.proto_keys import session_from_proto
 from rostra.common.model.sessions import CreateSession, Session
-from rostra.common.model.virtual_nodes import is_unconfirmed, with_id
+from rostra.common.model.virtual_nodes import is_unconfirmed, virtual_name, with_id
 from rostra.common.rpc.time_slices import take_turn
-from rostra.errors import BadRequest, Busy, Conflict, NotReady, PermissionDenied, Unsupported
+from rostra.errors import BadRequest, Busy, Conflict, NotReady, PermissionDenied, RostraError, Unsupported
 from rostra.v1 import agent_pb2, sessions_pb2
+from rostra.v1.agentless_pb2 import CarriedHeartbeat, SendHeartbeatRequest
 
 log = logging.getLogger("rostra.catalog")
+
+REPORT_SLICE_S: Final = 0.01
+"""Ten usual slices, so that heartbeats keep up with a flood of writes. With 50 ms, registrations starve at 100,000 instances."""
 
 
 class Call(Struct):
@@ -50,6 +56,8 @@ class Call(Struct):
     request_id: bytes = b""
     sender: str = ""
     """The apparent address of a heartbeat for the shared node."""
+    late_s: float = 0.0
+    """The age of a heartbeat whose client no longer waits."""
     index: int = 0
     """Becomes the log index of the request's write, if it needs one."""
 
@@ -170,29 +178,76 @@ class Registry(Servicer):
         return agent_pb2.SetMaintenanceResponse(check_id=check_id)
 
     async def update_ttl(self, call: Call, request: agent_pb2.UpdateTtlRequest) -> agent_pb2.UpdateTtlResponse:
-        status, check_id, settings = messages.requested_status(request), request.check_id, self.settings
+        status, check_id = messages.requested_status(request), request.check_id
         with self._auditing_denial(call, Change("set", "check", id=check_id)):
             turn = await self._turn(call, check_id)
             turn.guard.use_check(turn.view, check_id, Level.WRITE)
-        check = rules.ttl_check(turn.view.check(check_id), check_id)
-        owner = turn.view.service(check.service_id)
-        if owner is not None and call.sender != owner.address and not self._timers.accepts(check, call.sender):
-            raise rules.unknown_check(check_id)
+        check = self._ttl_check(turn.view, check_id, call.sender)
+        response = agent_pb2.UpdateTtlResponse(ttl_ms=round(check.definition.ttl_s * 1000))
+        if self._timers.is_outdated(check, call.late_s, asyncio.get_running_loop().time()):
+            return response
         if (mark := turn.view.check(maintenance_check_id(check.service_id))) is not None and is_unconfirmed(mark):
             confirmation = Transaction((CheckOperation(CatalogVerb.DELETE_CAS, mark), *result_command(check, status, "").operations))
             await self._write(call, turn, Plan(confirmation))
             return await self.update_ttl(call, request)
-        limit = rules.output_limit(check, settings.check_output_max_size)
-        output = "" if settings.discard_check_output else rules.truncated_output(request.output, limit)
+        output = self._output(check, request.output)
         if status is not check.status:
             await self._write(call, turn, Plan(result_command(check, status, output)))
-        elif self._timers.keep_output(check, output, self._expiry.now()):
+        elif self._timers.keep_output(check, output, self._expiry.virtual_now()):
             # The heartbeat does not depend on this write. If it fails, the next heartbeat repeats it.
             plan = Plan(result_command(check, status, output))
             self._ordered.start(turn.view, turn.ids, plan, term=turn.term, author=client_author(turn.caller.accessor_id))
         self._renew(call, [check])
         metrics.AGENTLESS_HEARTBEATS.inc()
-        return agent_pb2.UpdateTtlResponse(ttl_ms=round(check.definition.ttl_s * 1000))
+        return response
+
+    async def renew_all(self, heartbeats: Sequence[CarriedHeartbeat]) -> list[int]:
+        """Restarts the TTLs of a report's heartbeats. Returns each TTL in milliseconds, or 0 if ``update_ttl`` has more to do."""
+        ttls: list[int] = []
+        now = real_now = slice_end = 0.0
+        for heartbeat in heartbeats:
+            if perf_counter() >= slice_end:
+                await take_turn("heartbeats of a report")
+                await self._reads.wait(Consistency.DEFAULT)
+                self._expiry.serving_term()
+                now, real_now = self._expiry.virtual_now(), asyncio.get_running_loop().time()
+                slice_end = perf_counter() + REPORT_SLICE_S
+            try:
+                ttls.append(self._renew_carried(heartbeat.token, heartbeat.request, now, real_now))
+            except (RostraError, ValueError):
+                ttls.append(0)
+        metrics.AGENTLESS_HEARTBEATS.inc(len(ttls) - ttls.count(0))
+        return ttls
+
+    def _renew_carried(self, token: str, request: SendHeartbeatRequest, now: float, real_now: float) -> int:
+        if (caller := self._access.caller_now(token)) is None:
+            return 0
+        update, view = request.update_ttl, NodeView(self._state.store, Node(virtual_name(request.client_address), ""))
+        Guard(caller).use_check(view, update.check_id, Level.WRITE)
+        check, status = self._ttl_check(view, update.check_id, request.sender_address), messages.requested_status(update)
+        if (
+            status is not check.status
+            or (view.node.name, fold(check.service_id)) in view.store.virtual.unconfirmed
+            or self._ordered.blocker(view.node.name, (check.check_id, check.service_id)) is not None
+            or self._timers.keep_output(check, self._output(check, update.output), now)
+        ):
+            if status is not HealthStatus.CRITICAL:  # the instance must not expire while its single call waits
+                self._timers.renew(check, now)
+            return 0
+        self._timers.renew(check, now, real_now - request.late_ms / 1000)
+        return round(check.definition.ttl_s * 1000)
+
+    def _ttl_check(self, view: NodeView, check_id: str, sender: str) -> Check:
+        check = rules.ttl_check(view.check(check_id), check_id)
+        owner = view.service(check.service_id) if sender else None
+        if owner is not None and sender != owner.address and not self._timers.accepts(check, sender):
+            raise rules.unknown_check(check_id)
+        return check
+
+    def _output(self, check: Check, output: str) -> str:
+        if not output or self.settings.discard_check_output:
+            return ""
+        return rules.truncated_output(output, rules.output_limit(check, self.settings.check_output_max_size))
 
     async def list_checks(self, call: Call, request: agent_pb2.ListLocalChecksRequest) -> agent_pb2.ListLocalChecksResponse:
         turn = await self._turn(call)
@@ -258,7 +313,7 @@ class Registry(Servicer):
         for check in checks:
             stored = self._state.store.checks.get((call.node.name, fold(check.check_id)))
             if stored is not None and stored.definition.ttl_s:
-                self._timers.renew(stored, self._expiry.now())
+                self._timers.renew(stored, self._expiry.virtual_now(), asyncio.get_running_loop().time() - call.late_s)
 
     @contextmanager
     def _auditing_denial(self, call: Call, change: Change) -> Iterator[None]:

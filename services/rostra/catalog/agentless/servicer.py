@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any, Final
 
 from grpc import aio
@@ -16,19 +17,21 @@ from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
+from rostra.common.access.levels import Level, Resource
 from rostra.common.agent_api import messages
 from rostra.common.agent_api.guard import Guard
+from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.common.model.catalog import Node
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.links import printable
 from rostra.common.model.topics import ACCESS_TOPIC, Topic, TopicKind
-from rostra.common.model.virtual_nodes import virtual_node
+from rostra.common.model.virtual_nodes import MAX_CARRIED, VIRTUAL_PREFIX, virtual_node
 from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.rpc.batches.calling import Batches
 from rostra.common.rpc.caller import CLIENT, client_addresses
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.errors import BadRequest, NotLeader
+from rostra.errors import BadRequest, NotLeader, PermissionDenied
 from rostra.v1 import agent_pb2, agentless_pb2, catalog_pb2
 from rostra.v1.agentless_pb2_grpc import AgentlessServiceServicer, AgentlessServiceStub
 from rostra.v1.common_pb2 import ConnectedReplica
@@ -38,6 +41,7 @@ ATTEMPT_S: Final = 2.0
 CHANGE_ATTEMPT_S: Final = HOLD_S + 1
 """The same for a change, which may wait in the leader's write queue for the hold time."""
 MAX_REPORT_BYTES: Final = 512
+MAX_DELAY_S: Final = 86_400.0
 
 
 class AgentlessServicer(Servicer, AgentlessServiceServicer):
@@ -47,7 +51,6 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         super().__init__(parts)
         self._registry = registry
         self._heartbeats = heartbeats
-        self._leadership = parts.leadership
         self._to_leader = Batches()
 
     @in_any_datacenter(AgentlessServiceStub)
@@ -71,18 +74,39 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
             case kind:  # only the leader has the latest outputs of checks
                 return await self._at_leader("GetVirtualNode", kind, request, agentless_pb2.GetVirtualNodeResponse, ATTEMPT_S)
 
-    async def ReportReplica(self, request: agentless_pb2.ReportReplicaRequest, context: Any) -> agentless_pb2.ReportReplicaResponse:
+    async def ReportReplica(self, request: agentless_pb2.ReportReplicaRequest, context: Any) -> Any:
         told = request.replica
         if not told.name or told.ByteSize() > MAX_REPORT_BYTES:
             raise BadRequest(f"replica needs a name, and can have at most {MAX_REPORT_BYTES} bytes", field="replica")
+        if len(request.heartbeats) > MAX_CARRIED:
+            raise BadRequest(f"a report can have at most {MAX_CARRIED} heartbeats", field="heartbeats")
+        return await self._ask_leader("ReportReplica", request, partial(self._take_report, request), CHANGE_ATTEMPT_S)
+
+    async def _take_report(self, request: agentless_pb2.ReportReplicaRequest) -> agentless_pb2.ReportReplicaResponse:
+        presence, told, now = self._heartbeats.presence, request.replica, asyncio.get_running_loop().time()
         name, version = printable(told.name), printable(told.version)
-        await self._heartbeats.report(
-            ConnectedReplica(name=name, version=version, is_gateway=told.is_gateway, address=client_addresses()[0])
-        )
-        return agentless_pb2.ReportReplicaResponse()
+        presence.report(ConnectedReplica(name=name, version=version, is_gateway=told.is_gateway, address=client_addresses()[0]), now)
+        response = agentless_pb2.ReportReplicaResponse(takes_heartbeats=True)
+        if await self._is_admitted():
+            response.expects_pace = request.keeps_pace and bool(self._state.store.virtual.nodes)
+            presence.note_pace(name, min(request.delay_ms / 1000, MAX_DELAY_S), now, expects_more=response.expects_pace)
+        response.ttl_ms.extend(await self._registry.renew_all(request.heartbeats))
+        return response
+
+    async def _is_admitted(self) -> bool:
+        """Whether the caller may slow the timers. The port also admits agents, and the anonymous token if DNS uses it."""
+        try:
+            caller = await self._access.caller()
+        except PermissionDenied:
+            return False
+        access = self._state.store.access
+        token = access.tokens.get(caller.accessor_id.lower()) if caller.accessor_id != ANONYMOUS_TOKEN else None
+        is_replica = token is not None and (token.is_replica or access.heritage is None)  # only a secure cluster records its replicas
+        return is_replica or caller.permissions.allows(Resource.NODE, Level.WRITE, VIRTUAL_PREFIX)
 
     async def _at_leader(self, method: str, kind: str, request: Any, response_type: Any, attempt_s: float) -> Any:
         call = Call(_node(request.client_address), request.header.request_id, getattr(request, "sender_address", ""))
+        call.late_s = getattr(request, "late_ms", 0) / 1000
 
         async def here() -> Any:
             self._heartbeats.presence.note_gateway(asyncio.get_running_loop().time())
@@ -91,6 +115,9 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
                 response.index = call.index
             return response
 
+        return await self._ask_leader(method, request, here, attempt_s)
+
+    async def _ask_leader(self, method: str, request: Any, here: Callable[[], Awaitable[Any]], attempt_s: float) -> Any:
         async def there(channel: aio.Channel) -> Any:
             before = CLIENT.set(client_addresses()[0])  # for the leader's audit log
             try:

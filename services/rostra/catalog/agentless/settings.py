@@ -10,8 +10,6 @@ from rostra.common.agent_api.rules import CHECK_OUTPUT_MAX_SIZE
 
 MAX_CHECKS: Final = 16
 """For one instance, not counting maintenance."""
-MAX_ACTIVE_CHECKS: Final = 2000
-"""For one node, because a single runner runs all of them."""
 
 
 class AgentlessSettings(Struct, frozen=True, kw_only=True):

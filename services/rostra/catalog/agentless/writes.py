@@ -14,11 +14,11 @@ from msgspec import Struct
 
 from rostra.catalog.agentless.node_view import NodeView
 from rostra.catalog.agentless.plans import LIMIT_RETRY_S, Plan
-from rostra.catalog.agentless.settings import MAX_ACTIVE_CHECKS, AgentlessSettings
+from rostra.catalog.agentless.settings import AgentlessSettings
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.store.store import fold
-from rostra.catalog.store.virtual_index import Usage
+from rostra.catalog.store.virtual_index import MAX_ACTIVE_CHECKS, Usage
 from rostra.common.model.authors import Author
 from rostra.errors import BadRequest, Busy, RostraError
 

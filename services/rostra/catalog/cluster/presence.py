@@ -7,16 +7,18 @@ therefore wait until applications could have reached the leader.
 from __future__ import annotations
 
 import math
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from typing import Final
 
-from rostra.common.model.virtual_nodes import REPORT_S
+from rostra.common.model.virtual_nodes import PACE_S, REPORT_S
 from rostra.v1 import common_pb2
 from rostra.v1.common_pb2 import ConnectedReplica
 
 TIMEOUT_S: Final = 4 * REPORT_S
 """Leaves a replica time to switch servers. It must stay below the shortest removal time, one minute."""
 MAX_REPLICAS: Final = 4096
+BEHIND_S: Final = 1.5 * PACE_S
+RECENT_MINUTES: Final = 5
 
 
 class Presence:
@@ -25,6 +27,10 @@ class Presence:
     def __init__(self) -> None:
         self._reports: OrderedDict[str, tuple[float, ConnectedReplica]] = OrderedDict()
         """By lowercase name, the oldest first."""
+        self._paces: dict[str, tuple[float, float]] = {}
+        """The replicas whose next report is expected: when the last one arrived, and how long its heartbeats had waited."""
+        self._expiries: Counter[int] = Counter()
+        """By minute."""
         self._observed_since = math.inf
         self._connected_since = 0.0
         self._gateway_at = -math.inf
@@ -45,6 +51,25 @@ class Presence:
             self._reports.popitem(last=False)
         if replica.is_gateway:
             self.note_gateway(now)
+
+    def note_pace(self, name: str, delay_s: float, now: float, *, expects_more: bool) -> None:
+        self._paces.pop(name, None)
+        if expects_more and len(self._paces) < MAX_REPLICAS:
+            self._paces[name] = now, delay_s
+
+    def note_expiry(self, now: float) -> None:
+        self._expiries[int(now // 60)] += 1
+
+    def health(self, now: float) -> common_pb2.HeartbeatHealth:
+        """A silent replica looks like a dead one, so it counts as late only for ``TIMEOUT_S``."""
+        self._paces = {name: pace for name, pace in self._paces.items() if now - pace[0] <= TIMEOUT_S}
+        self._expiries = Counter({minute: count for minute, count in self._expiries.items() if now // 60 - minute < RECENT_MINUTES})
+        health = common_pb2.HeartbeatHealth(recent_expiries=self._expiries.total())
+        delay_s, name = max(((now - at + waited_s, name) for name, (at, waited_s) in self._paces.items()), default=(0.0, ""))
+        if delay_s > BEHIND_S:
+            health.delay_ms = int(delay_s * 1000)
+            health.late_replica = name
+        return health
 
     def note_gateway(self, now: float) -> None:
         """Records any sign of a gateway replica."""

@@ -16,6 +16,7 @@ from rostra.common.beats import next_beat
 from rostra.common.model.consistency import Contact
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import ConsensusClient, RaftMember
+from rostra.common.rpc.health import is_only_busy
 from rostra.errors import RostraError, Timeout
 
 CHECK_S: Final = 1.0
@@ -75,6 +76,6 @@ class ServerLinks:
             if address not in self._channels:
                 self._channels[address] = self._connect(address, self._identity.datacenter)
             await ConsensusClient(self._channels[address]).get_status(RESPONSE_S)
-        except RostraError:
-            return False
+        except RostraError as error:
+            return await is_only_busy(str(error), lambda target: self._connect(target, self._identity.datacenter), address)
         return True

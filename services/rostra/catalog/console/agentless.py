@@ -7,15 +7,17 @@ from typing import Final
 
 from prometheus_client import Gauge
 
-from rostra.catalog.agentless.settings import MAX_ACTIVE_CHECKS, AgentlessSettings
-from rostra.catalog.store.store import Store, fold
+from rostra.catalog.agentless.node_view import CHUNK
+from rostra.catalog.agentless.settings import AgentlessSettings
+from rostra.catalog.store.store import Store
+from rostra.catalog.store.virtual_index import MAX_ACTIVE_CHECKS
 from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
+from rostra.common.access.hiding import may_hide_instances
 from rostra.common.access.levels import Level, Resource
-from rostra.common.model.catalog import maintenance_check_id
-from rostra.common.model.sessions import has_ttl
-from rostra.common.model.virtual_nodes import VIRTUAL_END, VIRTUAL_PREFIX, is_unconfirmed, is_virtual
-from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.model.virtual_nodes import VIRTUAL_END, VIRTUAL_PREFIX
+from rostra.common.rpc.pages import entries_behind
+from rostra.common.rpc.time_slices import in_slices
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_CONNECTED, GATEWAY_PRESENCE_MISSING
 from rostra.v1.console_pb2 import AgentlessCounts
 
@@ -25,28 +27,32 @@ _ENDLESS: Final = Gauge("rostra_catalog_agentless_endless_sessions", "Sessions o
 _UNCONFIRMED: Final = Gauge("rostra_catalog_agentless_unconfirmed_instances", "Restored instances on virtual nodes that await confirmation")
 _REFUSED: Final = Gauge("rostra_catalog_agentless_refused_checks", "Checks on virtual nodes that are not run because of their target")
 _FULL: Final = Gauge("rostra_catalog_agentless_limit_reached", "1 if a limit refuses new registrations at gateway replicas")
+_DELAY: Final = Gauge(
+    "rostra_catalog_agentless_heartbeat_delay_seconds", "How far the slowest gateway replica is behind; 0 up to 1.5 s. NaN if unknown"
+)
 _CONNECTED: Final = Gauge(
     "rostra_catalog_agentless_gateway_connected", "1 if a gateway replica is connected. NaN if unknown, or without instances"
 )
 
 
 async def count_agentless(store: Store, caller: Caller) -> AgentlessCounts:
-    """Counts the records that the caller may read."""
-    counts, time_slice = AgentlessCounts(), TimeSlice()
-    for node in filter(is_virtual, store.nodes.between(VIRTUAL_PREFIX, VIRTUAL_END)):
-        for service in store.services_on(node.name):
-            if sees_service(caller, node.name, service.name):
-                checks = store.checks_of(node.name, fold(service.id))
+    """Counts the records that the caller may read. Only a caller who may not read all instances causes a scan."""
+    index, counts = store.virtual, AgentlessCounts()
+    if may_hide_instances(caller):
+        async for key, service in in_slices(entries_behind(lambda key: store.services.behind(key, CHUNK), (VIRTUAL_PREFIX, ""))):
+            if key[0] >= VIRTUAL_END:
+                break
+            if key[0] in index.nodes and sees_service(caller, key[0], service.name):
                 counts.instances += 1
-                counts.unchecked_instances += all(check.check_id == maintenance_check_id(service.id) for check in checks)
-                counts.unconfirmed_instances += any(map(is_unconfirmed, checks))
-            if time_slice.is_over():
-                await time_slice.next()
-        if store.sessions.count_on(node.name) and caller.allows(Resource.SESSION, Level.READ, node.name):
-            for session in store.sessions.on(node.name):
-                counts.endless_sessions += not (session.node_checks or session.service_checks or has_ttl(session))
-                if time_slice.is_over():
-                    await time_slice.next()
+                counts.unchecked_instances += key in index.unchecked
+                counts.unconfirmed_instances += key in index.unconfirmed
+    else:
+        counts.instances = index.instances
+        counts.unchecked_instances = len(index.unchecked)
+        counts.unconfirmed_instances = len(index.unconfirmed)
+    async for node, count in in_slices(list(store.sessions.endless.items())):
+        if node in index.nodes and caller.allows(Resource.SESSION, Level.READ, node):
+            counts.endless_sessions += count
     return counts
 
 
@@ -57,7 +63,7 @@ def reached_limit(store: Store, limits: AgentlessSettings) -> str:
         return f"agentless.max_instances ({limits.max_instances:,})"
     if 0 < limits.max_nodes <= len(index.nodes):
         return f"agentless.max_nodes ({limits.max_nodes:,})"
-    if any(usage.active_checks >= MAX_ACTIVE_CHECKS for usage in index.nodes.values()):
+    if index.full_nodes:
         return f"of {MAX_ACTIVE_CHECKS:,} active checks on one node"
     return ""
 
@@ -70,6 +76,7 @@ def export_agentless(counts: AgentlessCounts | None) -> None:
     _UNCONFIRMED.set(math.nan if counts is None else counts.unconfirmed_instances)
     _REFUSED.set(math.nan if counts is None else counts.refused_checks)
     _FULL.set(math.nan if counts is None else bool(counts.reached_limit))
+    _DELAY.set(counts.heartbeats.delay_ms / 1000 if counts is not None and counts.HasField("heartbeats") else math.nan)
     known = {GATEWAY_PRESENCE_CONNECTED: 1.0, GATEWAY_PRESENCE_MISSING: 0.0}
     _CONNECTED.set(math.nan if counts is None else known.get(counts.gateways, math.nan))
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from rostra.catalog.admission.heartbeats import Heartbeats
+from rostra.catalog.admission.heartbeats import LEADER_TIMEOUT_S, Heartbeats
 from rostra.catalog.agentless.settings import AgentlessSettings
 from rostra.catalog.console.change_lists import ChangeList, has_keys
 from rostra.catalog.console.finder import Finder
@@ -49,9 +50,11 @@ from rostra.common.model.members import Member
 from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
 from rostra.common.model.sessions import Session
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, keys_topic
+from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.time_slices import begin_request, in_slices
-from rostra.errors import BadRequest
+from rostra.errors import BadRequest, RostraError
 from rostra.v1 import common_pb2, console_pb2, console_pb2_grpc
+from rostra.v1.common_pb2 import GATEWAY_PRESENCE_UNKNOWN
 from rostra.v1.console_pb2_grpc import ConsoleServiceStub
 
 HEALTH: Final = (NODES, SERVICES, ANY_CHECKS)
@@ -195,6 +198,10 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     async def CountUnrunChecks(self, request: console_pb2.CountUnrunChecksRequest, context: Any) -> console_pb2.CountUnrunChecksResponse:
         meta, caller = await self._read(request.header, request.read, HEALTH)
         answer = await self.unrun.count(caller, with_replicas=caller.permissions.allows(Resource.OPERATOR, Level.READ))
+        if answer.agentless.gateways == GATEWAY_PRESENCE_UNKNOWN and not self._leader.is_here:
+            with suppress(RostraError):  # with ACLs but no certificates, the leader responds only to the caller's token
+                leader = ConsoleServiceStub(await self._leader.get())
+                answer = await answer_of(leader.CountUnrunChecks(request, timeout=LEADER_TIMEOUT_S / 2))
         answer.meta.CopyFrom(meta)
         return answer
 

@@ -14,12 +14,11 @@ from rostra.catalog.core.assignments import Assignments
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.visibility import sees_check
 from rostra.common.access.caller import Caller, unrestricted
+from rostra.common.access.hiding import may_hide_instances
 from rostra.common.access.levels import Level, Resource
 from rostra.common.beats import next_beat
-from rostra.common.model.catalog import Check
-from rostra.common.model.check_kinds import CHECK_KINDS, NO_DEFINITION
 from rostra.common.model.runners import NOT_ALLOWED, RUNNER_SERVICE, is_runner
-from rostra.common.model.virtual_nodes import LOOPBACK, VIRTUAL_END, VIRTUAL_PREFIX, is_virtual
+from rostra.common.model.virtual_nodes import LOOPBACK, is_virtual
 from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.v1.catalog_stream_pb2 import TrackReplicasResponse
 from rostra.v1.console_pb2 import CountUnrunChecksResponse
@@ -43,6 +42,8 @@ class UnrunChecks:
         self._survey = survey
         self._store = store
         self._uses_runners = False
+        self._scanned: tuple[object, CountUnrunChecksResponse] = None, CountUnrunChecksResponse()
+        """The last scan and what it depends on, so that an idle server does not repeat it."""
 
     async def count(self, caller: Caller, *, with_replicas: bool = False) -> CountUnrunChecksResponse:
         """Counts those that the caller may see, and names the first."""
@@ -57,19 +58,25 @@ class UnrunChecks:
             answer.replicas.extend(survey.connected if with_replicas else ())
             if agentless.instances:
                 agentless.gateways = survey.gateways
+            if survey.HasField("heartbeats") and (agentless.instances or survey.heartbeats.delay_ms):
+                agentless.heartbeats.delay_ms = survey.heartbeats.delay_ms
+                agentless.heartbeats.late_replica = survey.heartbeats.late_replica if with_replicas else ""
+                agentless.heartbeats.recent_expiries = 0 if may_hide_instances(caller) else survey.heartbeats.recent_expiries
         if agentless.instances or caller.permissions.allows(Resource.OPERATOR, Level.READ):
             agentless.reached_limit = reached_limit(store, self._limits)
         if agentless.ListFields():
             answer.agentless.CopyFrom(agentless)
-        if self._uses_runners:
-            checks = store.checks.values()
-        elif agentless.instances and not store.has_instances(ESM_SERVICE):
-            checks = store.checks.between((VIRTUAL_PREFIX, ""), (VIRTUAL_END, ""))
-        else:
-            return answer
-        assignments = Assignments(store, caller)
-        async for check in in_slices(checks, await begin_request()):
-            if not (_needs_runner(check) and sees_check(caller, check)):
+        if self._uses_runners or (agentless.instances and not store.has_instances(ESM_SERVICE)):
+            basis = (caller, store.mark, self._uses_runners)
+            if self._scanned[0] != basis:
+                self._scanned = basis, await self._scan(store, caller)
+            answer.MergeFrom(self._scanned[1])
+        return answer
+
+    async def _scan(self, store: Store, caller: Caller) -> CountUnrunChecksResponse:
+        answer, assignments = CountUnrunChecksResponse(), Assignments(store, caller)
+        async for check in in_slices(list(store.runner_checks.values()), await begin_request()):
+            if not sees_check(caller, check):
                 continue
             node = store.nodes.get(fold(check.node))
             if node is None or not (self._uses_runners or is_virtual(node)) or not (reason := assignments.why_not_run(node, check)):
@@ -91,9 +98,3 @@ class UnrunChecks:
             _UNRUN.set(math.nan if answer is None else answer.count)
             export_agentless(None if answer is None else answer.agentless)
             await next_beat(MEASURE_S)
-
-
-def _needs_runner(check: Check) -> bool:
-    """False without a definition, and for a TTL: the program that registered such a check writes its status."""
-    definition = check.definition
-    return definition is not NO_DEFINITION and any(getattr(definition, kind.field) for kind in CHECK_KINDS if kind.type != "ttl")

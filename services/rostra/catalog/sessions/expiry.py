@@ -32,12 +32,18 @@ LATE_S: Final = 0.25
 """A probe that is later than this shows a time without service."""
 OUTAGE_S: Final = 5.0
 """After so long without service, clients must connect again. So all timers start again, as with a new leader."""
+SLOW_RATE: Final = 0.2
+"""The speed of the timers of virtual nodes while a replica is behind. At 0, one bad replica could keep dead instances passing for ever."""
 
 
 class LeaderTimers(Protocol):
-    """Other timers that use the clock of the sessions."""
+    """The other timers of virtual nodes."""
 
     def restart(self) -> None: ...
+
+    def is_behind(self) -> bool:
+        """Whether heartbeats and renewals may be held up on their way to this leader."""
+        ...
 
     def step(self, store: Store, term: int, now: float) -> float | None:
         """Starts what is due. Returns the time of the next step; None: not before a node changes."""
@@ -53,7 +59,7 @@ class SessionExpiry:
         self._reads = parts.reads
         self._writes = parts.writes
         self._leadership = parts.leadership
-        self._timers = SessionTimers(multiplier)
+        self._timers = SessionTimers(multiplier, lambda session: session.node.lower() in self._driver.state.store.virtual.nodes)
         self._term = 0
         """The term in which the timers run; 0: this server does not lead."""
         self._lost_s = 0.0
@@ -82,6 +88,10 @@ class SessionExpiry:
     def now(self) -> float:
         """Returns the time of the timers, which excludes outages."""
         return asyncio.get_running_loop().time() - self._lost_s
+
+    def virtual_now(self) -> float:
+        """Returns the time of the timers of virtual nodes, which also excludes most delays of replicas."""
+        return self.now() - self._timers.slowed_s
 
     async def renew_all(self, session_ids: Iterable[str]) -> set[str]:
         """Renews many sessions as ``renew`` does. Returns the IDs of those that have ended."""
@@ -131,7 +141,8 @@ class SessionExpiry:
                     await self._probe(probe_at)
                 self._timers.follow(self._driver.state.store.sessions, self.now())
                 self._term, probe_at = term, loop.time() + PROBE_S
-                next_step = self._others.step(self._driver.state.store, term, self.now())
+                next_step = self._others.step(self._driver.state.store, term, self.virtual_now())
+                next_step = None if next_step is None else next_step + self._timers.slowed_s
                 overdue = [each for each in overdue if not self._timers.is_running(each)]
                 overdue = await self._end([*overdue, *self._timers.due(self.now())], term)
                 end = min((each for each in (self._timers.next_end, next_step) if each is not None), default=None)
@@ -158,6 +169,10 @@ class SessionExpiry:
             self._others.restart()
         elif late_s > LATE_S:
             self._lost_s += late_s
+        if self._others.is_behind():
+            counted_s = max(0.0, PROBE_S + (0.0 if late_s > LATE_S else late_s))  # since the last probe
+            self._timers.slowed_s += (1 - SLOW_RATE) * counted_s
+            metrics.AGENTLESS_SLOWED.inc((1 - SLOW_RATE) * counted_s)
 
     async def _watch_sessions(self, wake: asyncio.Event) -> None:
         while True:

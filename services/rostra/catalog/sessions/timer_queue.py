@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Iterator
 from typing import Generic, TypeVar
 
@@ -24,8 +25,9 @@ class TimerQueue(Generic[K]):
         return len(self._heap)
 
     def set(self, key: K, end: float) -> None:
+        if end < self._ends.get(key, math.inf):  # ``due`` moves the entry of a postponed key
+            heapq.heappush(self._heap, (end, key))
         self._ends[key] = end
-        heapq.heappush(self._heap, (end, key))
         if len(self._heap) > 2 * len(self._ends) + 64:
             self._heap = [(end, key) for key, end in self._ends.items()]
             heapq.heapify(self._heap)
@@ -40,6 +42,8 @@ class TimerQueue(Generic[K]):
             if self._ends.get(key) == end:
                 del self._ends[key]
                 yield key
+            elif key in self._ends:
+                heapq.heappush(self._heap, (self._ends[key], key))
 
     @property
     def next_end(self) -> float | None:

@@ -6,6 +6,7 @@ session ends after twice its time to live, as in Consul: clients renew it after 
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog.sessions.timer_queue import TimerQueue
@@ -17,9 +18,13 @@ CONSUL_MULTIPLIER: Final = 2.0
 
 
 class SessionTimers:
-    """``multiplier``: a session ends after this many times its time to live."""
+    """``multiplier``: a session ends after this many times its time to live. ``is_virtual``: whether it is on a virtual node."""
 
-    def __init__(self, multiplier: float = CONSUL_MULTIPLIER) -> None:
+    def __init__(self, multiplier: float = CONSUL_MULTIPLIER, is_virtual: Callable[[Session], bool] = lambda session: False) -> None:
+        self.slowed_s = 0.0
+        """The clock of the sessions on virtual nodes is behind by so much. It only grows."""
+        self._is_virtual = is_virtual
+        self._virtual: TimerQueue[str] = TimerQueue()
         self._multiplier = multiplier
         self._known: set[str] = set()
         self._queue: TimerQueue[str] = TimerQueue()
@@ -32,6 +37,7 @@ class SessionTimers:
         self._followed = None
         self._known.clear()
         self._queue = TimerQueue()
+        self._virtual = TimerQueue()
 
     def follow(self, sessions: SessionTable, now: float) -> None:
         """Starts the timers of new sessions, and forgets those that ended. Looks only at the sessions that changed since the last call,
@@ -43,6 +49,7 @@ class SessionTimers:
             if session is None:
                 self._known.discard(session_id)
                 self._queue.discard(session_id)
+                self._virtual.discard(session_id)
             elif session_id not in self._known:
                 self.renew(session, now)
 
@@ -53,18 +60,22 @@ class SessionTimers:
         if ttl_s <= 0:
             return None
         left_s = ttl_s if session.owns_node else ttl_s * self._multiplier
-        self._queue.set(session.id, now + left_s)
+        if session.id in self._virtual or (session.id not in self._queue and self._is_virtual(session)):
+            self._virtual.set(session.id, now - self.slowed_s + left_s)
+        else:
+            self._queue.set(session.id, now + left_s)
         return left_s
 
     def is_running(self, session_id: str) -> bool:
         """Whether the session has a timer. After ``due``, only a renewal or a restart gives it one."""
-        return session_id in self._queue
+        return session_id in self._queue or session_id in self._virtual
 
     def due(self, now: float) -> list[str]:
         """The sessions that end now. Each is returned once."""
-        return list(self._queue.due(now))
+        return [*self._queue.due(now), *self._virtual.due(now - self.slowed_s)]
 
     @property
     def next_end(self) -> float | None:
         """When the next session may end; None if none has a time to live."""
-        return self._queue.next_end
+        ends = ((self._queue.next_end, 0.0), (self._virtual.next_end, self.slowed_s))
+        return min((end + behind_s for end, behind_s in ends if end is not None), default=None)

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from functools import partial
 from typing import TypeAlias
 
 from rostra.catalog.store.tables import Table
 from rostra.catalog.store.undo import Journal
-from rostra.common.model.sessions import Session
+from rostra.common.model.sessions import Session, has_ttl
 from rostra.common.model.topics import SESSIONS_TOPIC, Topic, TopicKind
+from rostra.common.model.virtual_nodes import has_virtual_name
 
 Binding: TypeAlias = tuple[str, str]
 """Folded node name, and folded check ID; empty for the node itself."""
@@ -18,7 +20,7 @@ Binding: TypeAlias = tuple[str, str]
 class SessionTable(Table[str, Session]):
     """Sessions by folded ID."""
 
-    __slots__ = ("_bound", "_journal", "_lost", "changed")
+    __slots__ = ("_bound", "_journal", "_lost", "changed", "endless")
 
     def __init__(self, journal: Journal) -> None:
         super().__init__()
@@ -26,6 +28,8 @@ class SessionTable(Table[str, Session]):
         self._bound: dict[Binding, dict[str, None]] = {}
         """The sessions that depend on each. The garbage collector would visit a set, but not a dictionary of strings."""
         self._lost: set[str] = set()
+        self.endless: Counter[str] = Counter()
+        """The sessions with neither a TTL nor a check, by node. Only for names that a virtual node can have."""
         self.changed: set[str] | None = None
         """Collects the keys that are set, if the leader's timers have put a set here. It is no part of the replicated state."""
 
@@ -35,9 +39,13 @@ class SessionTable(Table[str, Session]):
         self._journal.undo_with(partial(self.set, key, old))
         self._journal.touch(SESSIONS_TOPIC, key)
         self._journal.touch(Topic(TopicKind.SESSION, key), key)
-        for session in (old, record):
+        for session, added in ((old, -1), (record, 1)):
             if session is not None:
-                self._journal.touch(Topic(TopicKind.NODE_SESSIONS, session.node.lower()), key)
+                self._journal.touch(Topic(TopicKind.NODE_SESSIONS, node := session.node.lower()), key)
+                if has_virtual_name(node) and not (session.node_checks or session.service_checks or has_ttl(session)):
+                    self.endless[node] += added
+                    if not self.endless[node]:
+                        del self.endless[node]
         if self.changed is not None:
             self.changed.add(key)
         if old is not None:

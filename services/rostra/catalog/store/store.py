@@ -28,7 +28,7 @@ from rostra.catalog.store.session_table import SessionTable
 from rostra.catalog.store.standing import CHECK_PASSING
 from rostra.catalog.store.tables import Key, Table
 from rostra.catalog.store.undo import Journal, Touched
-from rostra.catalog.store.virtual_index import VirtualIndex
+from rostra.catalog.store.virtual_index import VirtualIndex, needs_runner
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.plain import canonical_address
@@ -94,6 +94,8 @@ class Store:
         self.queries = QueryTable(self._journal)
         self.access = AccessTables(self._journal)
         self.virtual = VirtualIndex()
+        self.runner_checks: dict[Key, Check] = {}
+        """The checks whose definition only a runner can run, in no particular order."""
         self.faults = Faults()
         self.effects: list[Effect] = []
         """What the changes since the last commit mean for people."""
@@ -102,6 +104,8 @@ class Store:
         """The coordinates of the nodes that have one, by exact name."""
         self.agents: dict[str, None] = {}
         """The folded names of the nodes that have ``serfHealth``, in no particular order."""
+        self.mark = object()
+        """Replaced when a node, a service or a check changes."""
         self.agents_mark = object()
         """Replaced when a node, a ``serfHealth`` or the service of a server changes. Unlike a count, it is never that of another store."""
         self.addresses: KeyGroups[str] = KeyGroups()
@@ -250,7 +254,9 @@ class Store:
             self.virtual.remove_node(key)
         if is_virtual(node):
             self.virtual.add_node(key, len(services), self.checks_on(key))
-        self.agents_mark = object()
+        for service in services if is_virtual(old) != is_virtual(node) else ():
+            self._classify((key, fold(service.id)))
+        self.mark = self.agents_mark = object()
 
     def set_coordinate(self, key: str, coordinate: Coordinate | None) -> None:
         """Sets the coordinate of an existing node. No topic shows coordinates."""
@@ -282,8 +288,10 @@ class Store:
         if before != after:
             self._instances.move(key, before, after)
         self.services.set(key, service)
+        self.mark = object()
         if key[0] in self.virtual.nodes:
             self.virtual.count_instances(key[0], (service is not None) - (old is not None))
+            self._classify(key)
         if key[1] == CONSUL_SERVICE:
             self.agents_mark = object()
 
@@ -307,8 +315,14 @@ class Store:
             if check is not None:
                 self._checks_in[check.status].add(key)
         self.checks.set(key, check)
+        self.mark = object()
         if key[0] in self.virtual.nodes:
             self.virtual.change_check(key, old, check)
+            for owner in filter(None, {before, after}):
+                self._classify(owner)
+        self.runner_checks.pop(key, None)
+        if check is not None and needs_runner(check):
+            self.runner_checks[key] = check
         if key[1] == _SERF_HEALTH:
             self.agents_mark = object()
             if check is None:
@@ -334,6 +348,9 @@ class Store:
         self.sessions.take_lost()
 
     # --- internal ---
+
+    def _classify(self, key: Key) -> None:
+        self.virtual.classify(key, self.services.get(key) if key[0] in self.virtual.nodes else None, self.checks_of(*key))
 
     def _store_node(self, key: str, old: Node | None, node: Node | None) -> None:
         self.nodes.set(key, node)

@@ -34,6 +34,10 @@ UNCONFIRMED: Final = (
 CONFIRM_ALL: Final = "rostra maint -restored -disable"
 REPORT_S: Final = 5.0
 """A replica reports to the leader this often."""
+PACE_S: Final = 1.0
+"""The same for a gateway replica while virtual nodes exist, so that the leader notices a delay."""
+MAX_CARRIED: Final = 2048
+"""Heartbeats in one report."""
 _ID_NAMESPACE: Final = uuid.UUID("6f1d3c52-8a47-4b0e-9c35-d2e7a1b84f60")
 
 
@@ -64,6 +68,12 @@ def is_loopback(host: str) -> bool:
 def with_id(node: Node) -> Node:
     """Returns a virtual node with the ID that belongs to its name. Traefik, for one, tells instances apart by their node's ID."""
     return replace(node, id=str(uuid.uuid5(_ID_NAMESPACE, node.name)))
+
+
+def virtual_name(client_address: str) -> str:
+    """Returns the name of ``virtual_node``, without the cost of validating an IPv4 address."""
+    is_ipv4 = client_address and ":" not in client_address
+    return f"{VIRTUAL_PREFIX}-{client_address.replace('.', '-')}" if is_ipv4 else virtual_node(client_address).name
 
 
 def virtual_node(client_address: str) -> Node:

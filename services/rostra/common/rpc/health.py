@@ -10,15 +10,33 @@ import grpc
 from grpc import aio
 
 from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.status import NO_ANSWER
 from rostra.errors import NotFound
 from rostra.standard.health_pb2 import HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse
 
 SERVICE: Final = "grpc.health.v1.Health"
 POLL_S: Final = 0.25
+HANDSHAKE_S: Final = 0.5
 
 Readiness = Mapping[str, Callable[[], bool | Awaitable[bool]]]
 """Full service name to a function that tells whether the role is ready. It is asynchronous if the role is in another process.
 The empty name is the whole process, which serves by default."""
+
+
+async def is_only_busy(error: str, connect: Callable[[str], aio.Channel], *addresses: str) -> bool:
+    """Whether a call has timed out, although each process on its path takes a new connection.
+
+    gRPC's own threads make the handshake. So it waits behind no request, but fails at a firewall and at a frozen process.
+    """
+    if NO_ANSWER not in error:
+        return False
+    for address in addresses:
+        async with connect(address) as channel:
+            channel.get_state(try_to_connect=True)
+            await asyncio.sleep(HANDSHAKE_S)
+            if channel.get_state() is not grpc.ChannelConnectivity.READY:
+                return False
+    return True
 
 
 async def is_serving(channel: aio.Channel, service: str = "", timeout_s: float | None = None) -> bool:

@@ -15,6 +15,7 @@ NOT_COUNTED: Final = (
     "rostra.v1.RaftService.",
     "rostra.v1.ConsensusService.",
     # Batches of many clients' requests, which must not wait or fail together. These methods count for themselves.
+    "rostra.v1.AgentlessService.ReportReplica",
     "rostra.v1.BatchService.",
     "rostra.v1.CatalogStreamService.Write",
     "rostra.v1.KeyValueService.GetKeys",

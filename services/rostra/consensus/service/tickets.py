@@ -65,9 +65,11 @@ class TicketCheck:
         self._old_at = -math.inf
         self._warned_at = -math.inf
 
-    async def standing(self, context: Any) -> Standing:
+    async def standing(self, context: Any, *, needs_ticket: bool = False) -> Standing:
         """Whether the caller is a server. ``FOR_NOW``: it has no valid ticket, but it may be a running server that knows none."""
         ticket = next((value for key, value in context.invocation_metadata() or () if key == TICKET_KEY), "")
+        if needs_ticket and not ticket:  # otherwise each call of a replica would wait for every dead server
+            return Standing.NO
         digest, servers = _digest(ticket), {server.node_id: server for server in self._servers()}
         self._digests = {node_id: known for node_id, known in self._digests.items() if node_id in servers}
         if (standing := self._by_answers(digest)) is not Standing.NO:

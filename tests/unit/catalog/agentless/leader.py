@@ -8,7 +8,6 @@ from contextlib import asynccontextmanager
 from typing import Any
 from unittest.mock import patch
 
-from rostra.agent.replica.reports import Reports
 from rostra.catalog.agentless.settings import AgentlessSettings
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.backup.restore_upload import restore
@@ -18,10 +17,10 @@ from rostra.common.disk_threads import on_disk
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.v1.common_pb2 import ConnectedReplica
 from tests.support.virtual_time import never_stand_still
 
 from ..conftest import World, stop
+from .replica import Replica
 
 
 def ttl(seconds: float = 10, check_id: str = "", **definition: Any) -> dict[str, Any]:
@@ -38,6 +37,8 @@ class Leader(World):
         return self.role.driver.state.store
 
     async def call(self, kind: str, client: str = "", request_id: bytes = b"", **request: Any) -> Any:
+        if kind == "update_ttl":
+            return await self.replica.heartbeat(client, **request)
         return await AgentlessClient(self.channel).call(client, kind, request, request_id=request_id)
 
     async def register(self, service_id: str, *checks: dict[str, Any], client: str = "", replace: bool = False, **fields: Any) -> None:
@@ -48,8 +49,7 @@ class Leader(World):
         await self.call("update_ttl", client, check_id=f"service:{service_id}", status=f"HEALTH_STATUS_{status}", output=output)
 
     def start_replica(self, *, is_gateway: bool = True) -> None:
-        report = ConnectedReplica(name="replica", version="0.8.0", is_gateway=is_gateway)
-        self.replica = asyncio.create_task(Reports(report, AgentlessClient(self.channel), str).run())
+        self.replica = Replica(self.channel, is_gateway=is_gateway)
 
     async def elect(self) -> None:
         self.consensus.lead(self.consensus.term + 1, here=True)

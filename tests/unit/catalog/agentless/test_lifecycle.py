@@ -8,7 +8,6 @@ from rostra.common.model.authors import LEADER
 from rostra.common.model.catalog import Registration, Service
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.virtual_nodes import virtual_node
-from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import Conflict, NotFound
 from rostra.gateway.console.runners import of_agentless
@@ -148,7 +147,7 @@ async def test_the_heartbeats_of_a_refused_successor_do_not_keep_its_predecessor
 
         async def beat(sender):
             request = {"check_id": "service:a", "status": "HEALTH_STATUS_PASSING"}
-            await AgentlessClient(leader.channel).call("", "update_ttl", request, sender=sender)
+            await leader.replica.heartbeat(sender=sender, **request)
 
         await leader.register("a", ttl(10))
         for _ in range(2):

@@ -11,7 +11,9 @@ import pytest
 from rostra.catalog.agentless import writes
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.virtual_nodes import NO_RUNNER
+from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.role_clients.calls import OneServer
+from rostra.common.role_clients.heartbeat_outbox import HeartbeatOutbox
 from rostra.common.rpc import pages
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Busy, Conflict, NotFound, PermissionDenied, Unavailable, Unsupported
@@ -219,6 +221,6 @@ async def test_a_replica_repeats_a_blocking_read_whose_server_has_failed() -> No
     async with leading() as world:
         await world.register("a")
         (known,) = (await world.call("list_services")).services
-        replica = ReplicaAgent(None, FailingOnce(world.channel))
+        replica = ReplicaAgent(None, None, HeartbeatOutbox(AgentlessClient(FailingOnce(world.channel)), 10.0))
         response = await replica.WaitForLocalService(WaitForLocalServiceRequest(known=known, timeout_ms=60_000), None)
         assert response.service == known

@@ -30,6 +30,7 @@ from rostra.common.rpc.rates import Rates, RateSettings
 from rostra.common.rpc.status import NO_ANSWER
 from rostra.errors import Busy, NotConnected, NotFound, NotLeader, RostraError, Timeout, Unavailable
 from rostra.v1 import batch_pb2, batch_pb2_grpc, keys_pb2, keys_pb2_grpc, sessions_pb2, sessions_pb2_grpc
+from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
 RENEW = "/rostra.v1.SessionService/RenewSession"
@@ -303,3 +304,50 @@ async def test_a_stream_and_a_door_have_a_bound_for_their_calls(world: World, mo
     with pytest.raises(Busy):
         await world.sessions.renew("s")
     many.cancel()
+
+
+async def test_the_next_stream_is_open_before_the_old_one_ends(tmp_path_factory, monkeypatch):
+    monkeypatch.setattr(calling, "RENEW_SHARE", 0)
+    async with running(tmp_path_factory.mktemp("b")) as world:
+        await until(lambda: world.batches.stream_to(world.channel) is not None)
+        streams = set()
+        async with asyncio.timeout(20):
+            while len(streams) < 4:
+                streams.add(world.batches.stream_to(world.channel))
+                await world.sessions.renew("s")
+        assert world.catalog.direct == 0
+        await until(lambda: len(world.batches._tasks) <= 2)
+
+
+class SlowServer:
+    """A channel and its stream. Like gRPC, it takes every message immediately. It handles eight per second."""
+
+    def __init__(self):
+        self.messages = asyncio.Queue()
+        self.write = self.messages.put
+
+    def stream_stream(self, *method, **options):
+        return lambda: self
+
+    unary_stream = stream_stream
+
+    async def __aiter__(self):
+        while message := await self.messages.get():
+            await asyncio.sleep(1 / 8)
+            yield batch_pb2.CarryResponse(results=[{"number": call.number, "answers": [b"ok"]} for call in message.calls])
+
+    def cancel(self):
+        self.messages.put_nowait(None)
+
+
+@pytest.mark.parametrize("rate", [18, 180])
+@in_virtual_time
+async def test_a_backlog_is_batched(rate):
+    stream = calling.BatchStream(SlowServer())
+
+    async def call(number):
+        await asyncio.sleep(number / rate)
+        return await stream.call(RENEW, b"", 4.0)
+
+    _, *answers = await asyncio.gather(stream.run(), *map(call, range(10 * rate)))
+    assert set(answers) == {b"ok"}

@@ -103,3 +103,11 @@ async def test_a_silent_server_delays_no_other_and_strangers_share_one_question_
     cluster.resumed.set()
     assert set(await strangers) == {Standing.NO}
     assert sorted(cluster.asked) == [("a", ""), ("b", "")]
+
+
+async def test_a_replica_does_not_wait_for_the_other_servers():
+    cluster = Cluster()
+    assert await cluster.check.standing(SimpleNamespace(invocation_metadata=tuple), needs_ticket=True) is Standing.NO
+    assert cluster.asked == []
+    server = SimpleNamespace(invocation_metadata=lambda: [(TICKET_KEY, cluster.of("a").to("own"))])
+    assert await cluster.check.standing(server, needs_ticket=True) is Standing.YES

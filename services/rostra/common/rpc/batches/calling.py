@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import math
+from collections import deque
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from itertools import count, islice
@@ -30,6 +31,11 @@ BUSY_S: Final = 1.0
 """A stream is opened for the second call within this time. So an agent that seldom asks costs its server nothing in between."""
 STREAM_S: Final = 30.0
 """How long a stream takes calls. The next one has the certificates of that time, and finds out whether the server was upgraded."""
+RENEW_SHARE: Final = 2 / 3
+"""The next stream is opened after this part of that time, because direct calls in between could overload a busy server."""
+MAX_UNANSWERED: Final = 4
+"""With more unanswered messages, the sender pauses."""
+MAX_PAUSE_S: Final = 0.25
 LOST: Final = "the server was lost during the call: connection reset"
 
 _CODES: Final = {code.value[0]: code for code in grpc.StatusCode}
@@ -41,27 +47,37 @@ class Batches:
     def __init__(self) -> None:
         self._channel: aio.Channel | None = None
         self._stream: BatchStream | None = None
+        self._next: BatchStream | None = None
         self._called_at = -math.inf
         self._tasks: set[asyncio.Task[None]] = set()
 
     def stream_to(self, channel: aio.Channel) -> BatchStream | None:
         """The stream for a call that is made now. None: call directly."""
+        if self._stream and self._next and (self._next.has_room or self._stream.is_retired or channel is not self._channel):
+            self._stream.retire()
+            self._stream, self._next = self._next, None
         stream = self._stream
         if channel is not self._channel:
             if stream is not None:
                 stream.retire()
             self._channel, self._stream, self._called_at = channel, None, -math.inf
         elif stream is not None and not stream.is_retired:
+            if stream.ends_soon and stream.has_room and self._next is None:
+                self._next = self._open(channel)
             return stream if stream.has_room else None
         if isinstance(channel, aio.Channel) and not isinstance(channel, InProcessChannel):
             loop = asyncio.get_running_loop()
             self._stream, before, self._called_at = None, self._called_at, loop.time()
             if self._called_at - before < BUSY_S:
-                self._stream = BatchStream(channel)
-                task = loop.create_task(self._stream.run(), name="calls in batches", context=contextvars.Context())  # without a token
-                self._tasks.add(task)
-                task.add_done_callback(self._tasks.discard)
+                self._stream = self._open(channel)
         return None
+
+    def _open(self, channel: aio.Channel) -> BatchStream:
+        stream = BatchStream(channel)
+        task = asyncio.create_task(stream.run(), name="calls in batches", context=contextvars.Context())  # without a token
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return stream
 
 
 def fits(request: bytes) -> bool:
@@ -76,6 +92,7 @@ class BatchStream:
     def __init__(self, channel: aio.Channel) -> None:
         self.is_retired = False
         """It takes no more calls, and closes after the last one."""
+        self.ends_soon = False
         self._stub: Any = batch_pb2_grpc.BatchServiceStub(channel)
         self._is_open = False
         self._numbers = count(1)
@@ -83,6 +100,8 @@ class BatchStream:
         self._urgent: dict[int, batch_pb2.CarriedCall] = {}
         self._unsent: dict[int, batch_pb2.CarriedCall] = {}
         self._cancelled: list[int] = []
+        self._unanswered: deque[tuple[int, float]] = deque()
+        """The first call and the time of each message that the server may not have read yet."""
         self._news = asyncio.Event()
         self._deadlines: Deadlines[int] = Deadlines(lambda number: self._fail(number, Timeout(NO_ANSWER)))
 
@@ -129,7 +148,8 @@ class BatchStream:
 
     async def run(self) -> None:
         """Runs until the stream has ended. If the server offers none, its calls go directly for ``STREAM_S``."""
-        timer = asyncio.get_running_loop().call_later(STREAM_S, self.retire)
+        loop = asyncio.get_running_loop()
+        timer, renew_at = loop.call_later(STREAM_S, self.retire), loop.time() + STREAM_S * RENEW_SHARE
         call, why, is_offered = None, LOST, True
         try:
             call = self._stub.Carry()
@@ -137,7 +157,10 @@ class BatchStream:
                 tasks.start(self._send(call), "batches of calls")
                 async for message in call:
                     self._is_open = True
+                    self.ends_soon = loop.time() > renew_at
                     for result in readable(message).results:
+                        while self._unanswered and self._unanswered[0][0] <= result.number:
+                            self._unanswered.popleft()
                         if (waiting := self._results.get(result.number)) is not None and not waiting.done():
                             waiting.set_result(result)
         except aio.AioRpcError as error:
@@ -156,7 +179,9 @@ class BatchStream:
                 call.cancel()
 
     async def _send(self, call: Any) -> None:
-        """While one message is on its way, the next one gathers."""
+        """A write ends when the transport has the message, not the server. So the sender pauses for a part of the server's delay, and a
+        backlog consists of few, large messages."""
+        clock = asyncio.get_running_loop().time
         try:
             while self._results or not self.is_retired:
                 if not (self._urgent or self._unsent or self._cancelled):
@@ -166,7 +191,10 @@ class BatchStream:
                 calls = [self._urgent.pop(number) for number in list(islice(self._urgent, MAX_CALLS))]
                 calls += [self._unsent.pop(number) for number in list(islice(self._unsent, MAX_CALLS - len(calls)))]
                 cancelled, self._cancelled = self._cancelled, []
+                self._unanswered.extend((first.number, clock()) for first in calls[:1])
                 await call.write(batch_pb2.CarryRequest(calls=calls, cancelled=cancelled))
+                if len(calls) < MAX_CALLS and len(self._unanswered) > MAX_UNANSWERED:
+                    await asyncio.sleep(min((clock() - self._unanswered[0][1]) / MAX_UNANSWERED, MAX_PAUSE_S))
         except (aio.AioRpcError, asyncio.InvalidStateError):
             return  # the reader gets the reason
         call.cancel()

@@ -11,6 +11,7 @@ MAX_OPEN: Final = 1000
 MAX_REQUEST_BYTES: Final = 8192
 """Of one call, with its token and the address of its client."""
 URGENT: Final = frozenset(
-    {"/rostra.v1.SessionService/RenewSession", "/rostra.v1.SessionService/RenewSessions", "/rostra.v1.AgentlessService/SendHeartbeat"}
+    {"/rostra.v1.SessionService/RenewSession", "/rostra.v1.SessionService/RenewSessions"}
+    | {"/rostra.v1.AgentlessService/SendHeartbeat", "/rostra.v1.AgentlessService/ReportReplica"}
 )
 """These overtake other calls in both directions, because a late one costs its client a lock, or its place in DNS."""
