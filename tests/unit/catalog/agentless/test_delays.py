@@ -229,3 +229,15 @@ async def test_the_wait_for_a_registration_does_not_use_up_its_first_ttl():
         assert world.statuses() == ["passing", "passing"]
         await asyncio.sleep(4)
         assert world.statuses() == ["passing", "critical"]
+
+
+@in_virtual_time
+async def test_a_killed_replica_delays_the_end_of_a_virtual_session_by_15_s():
+    async with leading() as world:
+        await register(world, "a")
+        await world.call("create_session", session={"ttl": "10s"})
+        world.replica.cancel()
+        await asyncio.sleep(34)
+        assert len(world.store.sessions) == 1
+        await asyncio.sleep(2)
+        assert len(world.store.sessions) == 0
