@@ -1,8 +1,8 @@
-{{/* The defaults of values.yaml, which are missing after "helm upgrade --reuse-values" from version 0.5. */}}
+{{/* The defaults of values.yaml, which are missing after "helm upgrade --reuse-values" from version 0.5. Takes the role. */}}
 {{- define "rostra.replicaDefaults" -}}
 replicas: 2
 resources:
-  requests: {cpu: 100m, memory: 128Mi}
+  requests: {cpu: {{ ternary "500m" "100m" (eq . "gateway") }}, memory: 128Mi}
   limits: {memory: 512Mi}
 {{- end }}
 
@@ -46,7 +46,7 @@ tls:
 {{- end }}
 
 {{- range $role := include "rostra.replicaRoles" . | fromYamlArray }}
-{{- $own := include "rostra.replicaDefaults" $ | fromYaml }}
+{{- $own := include "rostra.replicaDefaults" $role | fromYaml }}
 {{- range $key, $value := get $.Values (printf "%sReplicas" $role) }}
 {{- $_ := set $own $key $value }}
 {{- end }}
