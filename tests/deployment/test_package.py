@@ -116,6 +116,7 @@ def test_the_package_from_installation_to_purge(release: Path) -> None:
             a_client_that_could_not_start_again_is_not_restarted,
             a_stopped_client_leaves_and_an_upgrade_does_not_start_it,
             the_same_holds_with_a_process_for_each_role,
+            the_target_runs_five_services_with_a_full_gateway,
             removal_and_purge_keep_the_data,
         ):
             watch = Stopwatch()
@@ -227,6 +228,18 @@ def the_same_holds_with_a_process_for_each_role(cluster: Cluster) -> None:
     cluster.take_lock()
     assert_upgrade_restarts_nothing(cluster.server, "this node is a server", *SERVER_ROLES)
     cluster.assert_restart_keeps_lock(UPGRADE, *CLIENT_ROLES)
+
+
+def the_target_runs_five_services_with_a_full_gateway(cluster):
+    server = cluster.server
+    server.run("echo 'full_gateway = true' | install -m 0644 /dev/stdin /etc/rostra.d/five.hcl")
+    server.run("rostra validate /etc/rostra.d -- -data-dir /var/lib/rostra; systemctl restart rostra-roles.target")
+    wait_until_serving(server, *(unit for unit in SERVER_ROLES if unit != "rostra@local"))
+    eventually(lambda: server.show("ActiveState", "rostra@local") == "inactive", 30)
+    assert [server.show(name, "rostra@local") for name in ("Result", "NRestarts")] == ["success", "0"]
+    server.run(ADMIN + "rostra services register -name five")
+    server.run("rm /etc/rostra.d/five.hcl; systemctl restart rostra-roles.target")
+    wait_until_serving(server, *SERVER_ROLES)
 
 
 def removal_and_purge_keep_the_data(cluster: Cluster) -> None:

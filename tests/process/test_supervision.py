@@ -175,3 +175,12 @@ def test_a_role_alone_is_a_service_too(manager: Manager, tmp_path: Path) -> None
         assert role.wait() == 0
     finally:
         role.kill()
+
+
+@pytest.mark.ci
+def test_local_is_no_failed_unit_if_the_gateway_runs_it(manager, tmp_path):
+    command = ("local", "-full-gateway", f"-data-dir={tmp_path}/data")
+    assert start(manager, tmp_path, *command).wait() == 0
+    assert manager.status_at_ready().startswith("Not needed: with full_gateway")
+    assert this_rostra().run(tmp_path, *command).returncode == 1
+    assert start(manager, tmp_path, "local", "-http-port=x").wait() == 1

@@ -113,3 +113,14 @@ def test_a_node_that_cannot_start_ends_the_cluster_and_shows_its_log(tmp_path: P
         starter.kill()
     starter.wait_for_line(r"^client-1 \| .*client-1")
     starter.wait_for_line(r"^up +\| client-1 failed with exit code 1$")
+
+
+def test_the_configuration_of_the_five_services_starts_five(tmp_path):
+    starter = Running(prepared_rostra(), tmp_path, ["up", "-full-gateway", "-grpc-addr=127.0.85.1", *Ports.free().flags()])
+    try:
+        starter.wait_for_line(r"^gateway +\| .*catalog found", START_S)
+        assert set(re.findall(r"(\w+) is process", starter.output)) == set(ROLES) - {"local"}
+        starter.send(signal.SIGINT)
+        assert starter.wait(START_S) == 0
+    finally:
+        starter.kill()

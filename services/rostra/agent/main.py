@@ -41,6 +41,7 @@ from rostra.agent.compose.composition import Composition, compose
 from rostra.agent.compose.node import build_checks, external_log
 from rostra.agent.config import Loaded, load
 from rostra.agent.config.flags import asks_for_help
+from rostra.agent.config.layouts.shared import LOCAL_IN_GATEWAY
 from rostra.agent.config.load import source_files
 from rostra.agent.config.settings import Logs, Settings
 from rostra.agent.context import ProcessContext, combine
@@ -106,6 +107,10 @@ def _run(argv: Sequence[str], role: str | None) -> int:
             code = runner.run(agent.run(files))
         return code if agent.restart_flags is None else _restart([*agent.restart_flags, *argv], role, manager)
     except ConfigError as error:
+        if manager.listens and any(each.endswith(LOCAL_IN_GATEWAY) for each in error.problems):  # rostra-roles.target starts all six roles
+            print(f"rostra: {LOCAL_IN_GATEWAY}", file=sys.stderr)
+            manager.unneeded(LOCAL_IN_GATEWAY)
+            return EXIT_OK
         for problem in error.problems:
             print(f"rostra: {problem}", file=sys.stderr)
     except RostraError as error:

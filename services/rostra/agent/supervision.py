@@ -89,6 +89,10 @@ class Manager:
             self._start_is_over.set()
         self._set(f"Waiting for {', '.join(missing)}" if missing else f"{SERVING} {name}", 0.0)
 
+    def unneeded(self, reason: str) -> None:
+        """Completes the start of a process that has nothing to do. An exit before that would count as a failure."""
+        self._set(f"Not needed: {reason}", 0.0)
+
     def reloading(self) -> None:
         """Announces a reload. The caller must call ``reloaded`` afterwards."""
         if self._is_ready:

@@ -64,6 +64,12 @@ class Answer:
         self.status, self.headers, self.body = status, headers, body
 
 
+class GatewayElsewhere(Unavailable):
+    """Nothing listens at the default address, and the environment is that of services in separate containers."""
+
+    ADVICE = "Outside the gateway's container or host, set -http-addr or CONSUL_HTTP_ADDR to its address: with Compose, gateway:8500."
+
+
 class Api:
     """One agent, found by the flags of ``add_http_flags`` and Consul's environment variables; a flag goes before its variable.
 
@@ -76,6 +82,8 @@ class Api:
     def __init__(self, options: Namespace, environ: Mapping[str, str] = os.environ, *, prints_lists: bool = False) -> None:
         given = vars(options)
         address = given.get("http_addr") or environ.get("CONSUL_HTTP_ADDR", "")
+        gossip = environ.get("ROSTRA_UPSTREAMS_GOSSIP", "")
+        self._may_be_elsewhere = not address and bool(gossip) and not gossip.startswith("unix:")
         if "@" in address:  # a user and a password are ignored
             address = re.sub(r"^(https?://)?[^/]*@", r"\1", address)
         flags: dict[str, Any] = {name: given.get(name) or "" for name in _FLAGS}
@@ -249,6 +257,8 @@ class Api:
         try:
             yield
         except OSError as error:
+            if self._may_be_elsewhere and isinstance(error, ConnectionRefusedError):
+                raise GatewayElsewhere(f"{_failed(doing)}: {self._agent.url}: {reason_of(error)}. {GatewayElsewhere.ADVICE}") from error
             hint = self._https_hint() if isinstance(error, (ConnectionResetError, BrokenPipeError)) else ""
             raise Unavailable(f"{_failed(doing)}: {self._agent.url}: {reason_of(error)}; {_advice(error)}{hint}") from error
         except http_wire.NotHttp as error:

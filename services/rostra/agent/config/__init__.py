@@ -1,6 +1,7 @@
 """Reads the configuration from flags, environment variables and files in Consul's style, and returns one frozen ``Settings``.
 
 ``load``          entry point: reads all sources, applies the rules, reports all problems at once
+``node_review``   the same for all processes of a node
 ``key``           one row of the table of settings; ``rows`` has the rows, ``keys`` joins them
 ``flags``         command line and environment variables
 ``files``         configuration files and folders

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from copy import copy
 from pathlib import Path
 from typing import Any
 
@@ -76,6 +77,12 @@ class Review(msgspec.Struct, frozen=True):
     given: frozenset[str]
     """The paths that a file, variable or flag sets."""
 
+    def require(self) -> Loaded:
+        """Raises ``ConfigError`` if there are problems."""
+        if self.loaded is None:
+            raise ConfigError(self.problems)
+        return self.loaded
+
 
 def load(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = None, machine: Machine | None = None) -> Loaded:
     """Returns the settings for an agent, or for a single role if ``role`` is set. ``argv`` has the arguments of the command.
@@ -84,28 +91,38 @@ def load(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = 
     fragments of ``-hcl``, which override everything in Consul too. Raises ``ConfigError`` with all problems. ``machine`` provides host name
     and addresses; the default is this machine, and tests pass another one.
     """
-    found = review(argv, environ, role=role, machine=machine)
-    if found.loaded is None:
-        raise ConfigError(found.problems)
-    return found.loaded
+    return review(argv, environ, role=role, machine=machine).require()
 
 
 def review(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = None, machine: Machine | None = None) -> Review:
     """Like ``load``, but returns the problems, together with the warnings."""
-    assert role is None or role in ALL_ROLES, role
-    diagnostics = Diagnostics()
-    is_dev = read_sources(argv, environ, diagnostics)
-    merged = merge(diagnostics.values, is_dev=is_dev)
-    try:
-        extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=is_dev)
-    except ConfigError:  # a rule has reported a problem after which the others cannot judge
-        extra = {}
-    warnings, no_effect = tuple(diagnostics.warnings), tuple(diagnostics.no_effect)
-    given = frozenset(merged.given)
-    if diagnostics.problems:
-        return Review(None, (*diagnostics.problems, *diagnostics.unread), warnings, no_effect, merged.values, given)
-    settings = msgspec.convert(_nested(merged, extra), Settings)
-    return Review(Loaded(settings, warnings, merged.values, merged.origins, given), (), warnings, no_effect, merged.values, given)
+    return Sources(argv, environ).review(role, machine)
+
+
+class Sources:
+    """Flags, variables and files. They are read once, because a file may be a pipe, and can be reviewed for several processes."""
+
+    def __init__(self, argv: Sequence[str], environ: Mapping[str, str]) -> None:
+        self._read = Diagnostics()
+        self._is_dev = read_sources(argv, environ, self._read)
+
+    def merged(self) -> Merged:
+        """Returns the values before any rule is applied."""
+        return merge(self._read.values, is_dev=self._is_dev)
+
+    def review(self, role: str | None, machine: Machine | None = None) -> Review:
+        assert role is None or role in ALL_ROLES, role
+        merged, diagnostics = self.merged(), Diagnostics(*map(copy, msgspec.structs.astuple(self._read)))
+        try:
+            extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=self._is_dev)
+        except ConfigError:  # a rule has reported a problem after which the others cannot judge
+            extra = {}
+        warnings, no_effect = tuple(diagnostics.warnings), tuple(diagnostics.no_effect)
+        given = frozenset(merged.given)
+        if diagnostics.problems:
+            return Review(None, (*diagnostics.problems, *diagnostics.unread), warnings, no_effect, merged.values, given)
+        settings = msgspec.convert(_nested(merged, extra), Settings)
+        return Review(Loaded(settings, warnings, merged.values, merged.origins, given), (), warnings, no_effect, merged.values, given)
 
 
 def source_files(argv: Sequence[str], environ: Mapping[str, str]) -> list[Path]:

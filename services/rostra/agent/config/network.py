@@ -56,7 +56,7 @@ def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics,
     elif spans_hosts and not SERVER_ROLES.isdisjoint(values["roles"]):
         _settle_advertised(merged, machine, diagnostics)
     _settle_writers(merged)
-    _check_ports(merged, diagnostics)
+    check_ports(merged, diagnostics)
     _check_sockets(merged, diagnostics)
     return tagged
 
@@ -205,7 +205,7 @@ def _check_sockets(merged: Merged, diagnostics: Diagnostics) -> None:
             diagnostics.problem(merged.origin(f"unix_sockets.{str(error).partition(':')[0]}"), f"unix_sockets.{error}")
 
 
-def _check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
+def check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
     """Reports two TCP doors of this process with the same address and port."""
     doors = [(f"ports.{name}", merged.values[f"ports.{name}"], _listed(merged.values[path])) for name, role, path in _TCP_DOORS
              if role in merged.values["roles"]]  # fmt: skip

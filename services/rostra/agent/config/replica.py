@@ -23,6 +23,8 @@ _NO_GOSSIP: Final = "a replica joins no gossip"
 _NO_NODE: Final = "a replica belongs to no node"
 REFUSED_WITH_SERVERS: Final = {
     "server": _NO_SERVER,
+    "bootstrap": _NO_SERVER,
+    "bootstrap_expect": _NO_SERVER,
     "init": _NO_SERVER,
     "init_from": f"{_NO_SERVER}, and gets its certificate with -invite-file",
     "auto_encrypt.tls": "a replica gets its certificate with -invite-file, or from the files of the tls block",

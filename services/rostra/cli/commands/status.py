@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
-from rostra.cli.http_api import FORBIDDEN, HOW_TO_SIGN_IN, Api, Refused
+from rostra.cli.http_api import FORBIDDEN, HOW_TO_SIGN_IN, Api, GatewayElsewhere, Refused
 from rostra.cli.output import GAP, complain, print_json, print_table, print_text, table
 from rostra.common.first_use import REPLACED
 from rostra.common.terminal import width
@@ -93,6 +93,8 @@ def _only_lacks_backup(status: Status) -> bool:
 def _ask(api: Api) -> Status:
     try:
         status = json.loads(api.ask("GET", "/v1/console/status", "The gateway does not answer", timeout_s=TIMEOUT_S).body)
+    except GatewayElsewhere as error:
+        return _only("services", "unknown", "No gateway listens in this container or on this host.", error.ADVICE)
     except Unavailable as error:
         advice = "Start the agent, or rostra gateway if the roles run as separate processes. If it is running, check its log."
         return _only("services", "critical", f"{error}.", advice)

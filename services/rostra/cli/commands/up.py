@@ -12,7 +12,8 @@ from contextlib import ExitStack
 from typing import Final
 
 from rostra.agent.config.flags import asks_for_help
-from rostra.agent.config.load import review
+from rostra.agent.config.load import Sources, review
+from rostra.agent.config.node_review import load_node
 from rostra.cli import exits, local_cluster, node_control
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_line, print_text
@@ -20,7 +21,7 @@ from rostra.cli.process_group import ProcessGroup
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.system import socket_directory
 from rostra.common.telemetry.logs import never_waiting
-from rostra.errors import BadRequest
+from rostra.errors import BadRequest, ConfigError
 
 STOP_ORDER: Final = ("gateway", "dns", "local", "catalog", "consensus", "gossip")
 """Each role stops before those that it needs."""
@@ -94,18 +95,20 @@ def _divide(arguments: Sequence[str], parser: Parser) -> tuple[list[str], list[s
 def _run_roles(arguments: Sequence[str]) -> int:
     with ExitStack() as stack:
         flags = [*_defaults(arguments, stack), *arguments]
-        found = review(flags, os.environ)
-        if found.loaded is None:
-            for problem in found.problems:
+        try:
+            loaded = load_node(Sources(flags, os.environ))
+        except ConfigError as error:
+            for problem in error.problems:
                 complain(f"rostra: {problem}")
             return exits.FAILED
-        settings = found.loaded.settings
+        settings = loaded.settings
         if settings.dev:
             raise BadRequest("rostra up: -dev: the processes communicate through a data directory, and with -dev there is none; omit it")
-        if "roles" in found.loaded.given or not settings.server.enabled:
+        if "roles" in loaded.given or not settings.server.enabled:
             raise BadRequest("rostra up: -roles, -server=false: it starts all six roles of a server; use rostra agent to run fewer roles")
+        roles = [role for role in STOP_ORDER if role != "local" or not loaded.values["full_gateway"]]
         with never_waiting():
-            return asyncio.run(_Starter(flags, settings.server.data_dir).run())
+            return asyncio.run(_Starter(flags, settings.server.data_dir, roles).run())
 
 
 def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
@@ -127,22 +130,24 @@ def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
 class _Starter(ProcessGroup):
     """Runs the processes until a signal comes, one fails by itself, or all have ended."""
 
-    def __init__(self, flags: Sequence[str], folder: str) -> None:
+    def __init__(self, flags: Sequence[str], folder: str, roles: Sequence[str]) -> None:
         super().__init__(LABEL_WIDTH)
         self._flags = flags
         self._folder = folder
+        self._roles = roles
 
     async def run(self) -> int:
         """Returns the exit code: 1 if a process has failed, or did not stop in time."""
         self._take_terminal()
-        self._say(f"starting six processes on the data directory {self._folder}; rostra status shows their health, Ctrl-C stops all")
+        count = "six" if "local" in self._roles else "five"
+        self._say(f"starting {count} processes on the data directory {self._folder}; rostra status shows their health, Ctrl-C stops all")
         async with asyncio.TaskGroup() as tasks:
-            for role in reversed(STOP_ORDER):
+            for role in reversed(self._roles):
                 process = await self._spawn(role, [role, *self._flags])
                 self._say(f"{role} is process {process.pid}")
                 tasks.create_task(self._follow(role, process), name=role)
             await self._stopping.wait()
-            for role in STOP_ORDER:
+            for role in self._roles:
                 await self._stop(role)
         return self._code
 

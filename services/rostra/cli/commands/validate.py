@@ -1,12 +1,13 @@
-"""``rostra validate``: read configuration as an agent would, and show what comes of it."""
+"""``rostra validate``: read configuration as an agent or the five services would, and show what comes of it."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Sequence
 
-from rostra.agent.config import load
 from rostra.agent.config.effective import as_json, as_text
+from rostra.agent.config.load import Sources
+from rostra.agent.config.node_review import is_for_services, load_node
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_line, print_text
 from rostra.errors import BadRequest
@@ -19,17 +20,22 @@ def run(arguments: Sequence[str]) -> None:
         Reads the files and directories, and the environment, as rostra agent would, reports every problem, and prints the effective
         configuration: each setting with its source, secrets hidden. Certificates are read and checked as well. Arguments after -- are
         treated as agent flags. It starts nothing and contacts no agent.
+
+        A configuration with full_gateway, an address for gossip, or a grpc_addr without a port is checked for each of the five services
+        instead, unless it sets roles. If it is in the environment, no argument is needed.
         """,
         arguments="FILE_OR_DIR... [-- AGENT_FLAG...]",
     )
     parser.value("config-format", "Read every file as json or hcl, regardless of its name.", metavar="format", choices=("hcl", "json"))
     parser.switch("quiet", "Report problems only.")
+    parser.switch("services", "Check it for each of the five services, even without those settings.")
     parser.value("format", "json: one object, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
     own, agent_flags = split_at_dashes(arguments)
     options = parser.parse(own)
-    if not options.arguments and not agent_flags:
+    sources = Sources([*as_flags(options.config_format, options.arguments), *agent_flags], os.environ)
+    if not (options.arguments or agent_flags or options.services or is_for_services(sources)):
         raise BadRequest("Must specify at least one config file or directory; see rostra validate -h")
-    loaded = load([*as_flags(options.config_format, options.arguments), *agent_flags], os.environ)
+    loaded = load_node(sources, as_services=options.services)
     agents = loaded.settings.tls.internal_rpc
     if loaded.settings.tls.is_on and (not agents.renews_itself or os.path.exists(agents.cert_file)):  # else the first start makes it
         from rostra.agent.tls.certificates import ProcessCertificates

@@ -1,9 +1,13 @@
 """One configuration for the five services."""
 
+import os
+
 import pytest
 
 from rostra.agent.config import load
 from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
+from rostra.agent.config.load import Sources
+from rostra.agent.config.node_review import SERVICES, load_node
 from rostra.errors import ConfigError
 
 MACHINE = Machine("host", (InterfaceAddress("eth0", "10.0.0.7", 24),), "eth0")
@@ -80,3 +84,51 @@ def test_what_cannot_be_inferred_is_refused(role, flags, problem):
 )
 def test_a_service_starts_without_its_default_port_only_if_it_has_another_listener(role, flags, may_start):
     assert (("dns" if role == "dns" else "http") in settings_of(role, flags).ports.unasked) is may_start
+
+
+def node_of(flags, **options):
+    return load_node(Sources(["-data-dir=data", *flags.split()], {}), machine=MACHINE, **options)
+
+
+def accepts(function, *arguments, **options):
+    try:
+        return bool(function(*arguments, **options))
+    except ConfigError:
+        return False
+
+
+@pytest.mark.parametrize("shared", ["", "-full-gateway", "-grpc-addr=127.0.0.1", "-gossip=a -consensus=b -catalog=c", "-gossip=a:1"])
+@pytest.mark.parametrize("more", ["", "-server", "-observer", "-local=d", "-local=d:1", "-http-port=8502", "-ui", "-advertise=0.0.0.0"])
+def test_a_server_is_valid_if_each_service_accepts_it(shared, more):
+    flags = f"-bootstrap-expect=1 {shared} {more}"
+    assert accepts(node_of, flags, as_services=not shared) is all(accepts(settings_of, role, flags) for role in SERVICES)
+
+
+def test_a_problem_names_its_services_once():
+    with pytest.raises(ConfigError) as refusal:
+        node_of("-full-gateway -server -observer -dns-port=x")
+    assert [each.partition("refused by ")[2] for each in refusal.value.problems] == ["", "gossip, consensus, dns, gateway)"]
+
+
+def test_two_services_can_have_one_port_only_on_separate_hosts():
+    assert accepts(node_of, "-full-gateway -dns-port=8500 -gossip=a")
+    with pytest.raises(ConfigError, match="are both 8500"):
+        node_of("-full-gateway -dns-port=8500")
+
+
+@pytest.mark.parametrize("flags", ["-full-gateway", "-full-gateway -server", "-roles=dns -gossip=a -catalog=c"])
+def test_the_effective_configuration_of_an_agent_stays_the_same(flags):
+    assert node_of(flags).settings == settings_of(None, flags)
+
+
+def test_an_agent_still_needs_its_server_flag():
+    assert not accepts(node_of, "-bootstrap-expect=1")
+
+
+def test_a_pipe_is_read_once_for_all_services():
+    reader, writer = os.pipe()
+    os.write(writer, b'full_gateway = true\nbootstrap = true\nupstreams { gossip = ["a"] }')
+    os.close(writer)
+    with open(reader):
+        values = node_of(f"-config-format=hcl -config-file=/dev/fd/{reader}").values
+    assert (values["server"], values["upstreams.gossip"], values["roles"]) == (True, ("a:8511",), (*SERVICES, "local"))

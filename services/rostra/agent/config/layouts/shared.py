@@ -11,6 +11,7 @@ from rostra.agent.config.values import lacks_port, shown
 from rostra.common.model.addresses import host_port
 
 FULL_GATEWAY: Final = "full_gateway"
+LOCAL_IN_GATEWAY: Final = "with full_gateway, rostra gateway runs local: unset it to run rostra local"
 
 
 def imply_server(merged: Merged, role: str | None) -> None:
@@ -20,14 +21,20 @@ def imply_server(merged: Merged, role: str | None) -> None:
             merged.derive("server", True, merged.origins[path])
 
 
+def is_shared(merged: Merged, role: str) -> bool:
+    """Whether the service has a setting that only makes sense for all services together."""
+    values = merged.values
+    addresses = (values["grpc_addr"], *values["upstreams.gossip"])
+    return bool(values[FULL_GATEWAY] or values.get(f"upstreams.{role}") or any(map(lacks_port, addresses)))
+
+
 def settle_shared(merged: Merged, role: str | None, diagnostics: Diagnostics) -> bool:
     """Completes addresses without a port, and drops the service's own address. Must run after ``settle_roles``.
 
-    Returns whether the configuration is shared between hosts: it has a TCP address for gossip, and something that only makes sense for
-    all services together. Other configurations get no inferred defaults, because they may forward ports or share a directory."""
+    Returns whether the configuration is shared between hosts: it ``is_shared``, and has a TCP address for gossip. Other
+    configurations get no inferred defaults, because they may forward ports or share a directory."""
     values, own = merged.values, f"upstreams.{role}"
-    is_shared = bool(values[FULL_GATEWAY] or values.get(own) or any(map(lacks_port, (values["grpc_addr"], *values["upstreams.gossip"]))))
-    spans_hosts = role is not None and is_shared and any(not each.startswith("unix:") for each in values["upstreams.gossip"])
+    spans_hosts = role is not None and is_shared(merged, role) and any(not each.startswith("unix:") for each in values["upstreams.gossip"])
     if values.get(own):
         merged.derive(own, (), f"rostra {role}")
         merged.given.discard(own)
@@ -42,7 +49,7 @@ def settle_shared(merged: Merged, role: str | None, diagnostics: Diagnostics) ->
         if "ui_config.enabled" not in merged.given:
             merged.derive("ui_config.enabled", True, merged.origins[FULL_GATEWAY])
     elif values[FULL_GATEWAY] and role == "local":
-        diagnostics.problem(merged.origin(FULL_GATEWAY), "with full_gateway, rostra gateway runs local: unset it to run rostra local")
+        diagnostics.problem(merged.origin(FULL_GATEWAY), LOCAL_IN_GATEWAY)
     return spans_hosts
 
 
