@@ -51,7 +51,8 @@ def running_node(program: Program, layout: str, directory: Path, network: str) -
 
         def start(name: str, host: str, *words: str) -> Agent:
             flags = [f"-node={name}", f"-bind={host}", f"-client={host}", f"-data-dir={directory / name}", "-log-level=warn"]
-            if layout == CONTAINERS and not is_consul:  # the settings of compose-five.yaml: TCP, and no shared directory
+            if layout == CONTAINERS and not is_consul:  # the settings of compose-five.yaml: TCP, and only the hints in common
+                _create_volume(directory / words[0])
                 flags += [f"-data-dir={directory / words[0]}", "-full-gateway", f"-grpc-addr={host}"]
                 flags += [f"-{role}={host}" for role in ("gossip", "consensus", "catalog")]
             command = [*program.command, *words, *flags, "-hcl=disable_update_check = true"]
@@ -68,3 +69,10 @@ def running_node(program: Program, layout: str, directory: Path, network: str) -
             processes.append(start("edge", edge, "agent", *words))
             eventually(lambda: processes[-1].get("/v1/catalog/nodes"), START_S, f"the second process of {program.name} serves")
         yield Node(processes, Door(processes[-1].host, PORTS.http, 0, PORTS.dns, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)))
+
+
+def _create_volume(path: Path) -> None:
+    path.mkdir(parents=True)
+    if path.name != "dns":
+        (shared := path.parent / "hints").mkdir(exist_ok=True)
+        (path / "hints").symlink_to(shared)

@@ -16,6 +16,7 @@ x-service: &service
     ROSTRA_DATA_DIR: /var/lib/rostra
     ROSTRA_GRPC_ADDR: 0.0.0.0 # ports 8511 to 8514, which must not be published
     ROSTRA_CLIENT_ADDR: 0.0.0.0
+    ROSTRA_METRICS_ADDR: 0.0.0.0:9107 # for the container's health check, and Prometheus
     ROSTRA_UPSTREAMS_GOSSIP: gossip
     ROSTRA_UPSTREAMS_CONSENSUS: consensus
     ROSTRA_UPSTREAMS_CATALOG: catalog
@@ -26,15 +27,15 @@ services:
     build: {context: ../.., dockerfile: deploy/docker/Dockerfile}
     command: gossip
     hostname: server-1 # the node name
-    volumes: ["gossip:/var/lib/rostra"]
+    volumes: ["gossip:/var/lib/rostra", "hints:/var/lib/rostra/hints"]
   consensus:
     <<: *service
     command: consensus
-    volumes: ["consensus:/var/lib/rostra"]
+    volumes: ["consensus:/var/lib/rostra", "hints:/var/lib/rostra/hints"]
   catalog:
     <<: *service
     command: catalog
-    volumes: ["catalog:/var/lib/rostra"]
+    volumes: ["catalog:/var/lib/rostra", "hints:/var/lib/rostra/hints"]
   dns:
     <<: *service
     command: dns
@@ -43,7 +44,14 @@ services:
   gateway:
     <<: *service
     command: gateway
-    volumes: ["gateway:/var/lib/rostra"]
+    volumes: ["gateway:/var/lib/rostra", "hints:/var/lib/rostra/hints"]
     ports: ["127.0.0.1:8500:8500", "127.0.0.1:8502:8502"]
 
-volumes: {gossip: {}, consensus: {}, catalog: {}, dns: {}, gateway: {}}
+volumes:
+  gossip: {}
+  consensus: {}
+  catalog: {}
+  dns: {}
+  gateway: {}
+  hints: # optional: it makes reads faster, and holds no data
+    driver_opts: {type: tmpfs, device: tmpfs, o: "uid=10001,gid=10001,mode=0700,size=1m"}

@@ -33,7 +33,7 @@ from .deploy_files import DEPLOY, SPLIT, documents
 COMPOSE = sorted((DEPLOY / "docker").glob("compose*.yaml"))
 MACHINE = DEPLOY / "docker" / "compose-machine.yaml"
 REPLICAS = DEPLOY / "docker" / "compose-replicas.yaml"
-CLUSTERS = [file for file in COMPOSE if file not in (MACHINE, REPLICAS, SPLIT) and file.name != "compose-five.yaml"]
+CLUSTERS = [file for file in COMPOSE if file not in (MACHINE, REPLICAS, SPLIT) and not file.name.startswith("compose-five")]
 EXPOSURE_MAX = 2.0
 """Of ``systemd-analyze security``, from 0 (confined) to 10 (unsafe)."""
 OPEN_DOOR = re.compile("neither encrypted nor authenticated|this is the only server")
@@ -129,7 +129,7 @@ def test_compose_files_are_of_the_compose_specification(file: Path) -> None:
 @pytest.mark.parametrize("file", sorted((DEPLOY / "docker").glob("compose*.yaml")), ids=lambda path: path.name)
 def test_no_container_gets_an_anonymous_volume_for_consuls_data_directory(file) -> None:
     for name, service in documents(file)[0]["services"].items():
-        assert not service["image"].startswith("rostra:") or "/consul/data" in service["tmpfs"], name
+        assert not service.get("image", "").startswith("rostra:") or "/consul/data" in service["tmpfs"], name
 
 
 @pytest.mark.parametrize("file", CLUSTERS, ids=lambda path: path.name)

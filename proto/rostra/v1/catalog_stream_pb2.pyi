@@ -1528,6 +1528,7 @@ class Contact(_message.Message):
     HINDRANCE_FIELD_NUMBER: _builtins.int
     NEXT_WITHIN_MS_FIELD_NUMBER: _builtins.int
     CLOCK_MS_FIELD_NUMBER: _builtins.int
+    CONSENSUS_PROCESS_FIELD_NUMBER: _builtins.int
     known_leader: _builtins.bool
     """Whether it knows a leader."""
     last_contact_ms: _builtins.int
@@ -1546,6 +1547,8 @@ class Contact(_message.Message):
     """Milliseconds within which the next Contact comes; 0: a second. Never more than the client's Pace."""
     clock_ms: _builtins.int
     """Its wall clock, in Unix milliseconds; 0: not told."""
+    consensus_process: _builtins.str
+    """The process_id in the Hello of its consensus process; empty if that has none, or is not connected."""
     def __init__(
         self,
         *,
@@ -1558,10 +1561,11 @@ class Contact(_message.Message):
         hindrance: _builtins.str = ...,
         next_within_ms: _builtins.int = ...,
         clock_ms: _builtins.int = ...,
+        consensus_process: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "clock_ms", b"clock_ms", "hindrance", b"hindrance", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "next_within_ms", b"next_within_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "clock_ms", b"clock_ms", "consensus_process", b"consensus_process", "hindrance", b"hindrance", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "next_within_ms", b"next_within_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -18,7 +18,7 @@ from rostra.agent.reloading import Reloader
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.vitals import Measure
 from rostra.agent.wiring import Wiring
-from rostra.common.hints import Hint, HintReader
+from rostra.common.hints import Hint, HintReader, Publishers
 from rostra.common.listening import OWN_PORTS, Ownership, Ports
 from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
 from rostra.common.model.identity import Identity
@@ -50,6 +50,7 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
     """Whether the node's gossip service enforces ACLs, although this process has no ``acl`` block."""
     rng: random.Random = field(default_factory=random.Random)
     rates: Rates = field(default_factory=Rates)
+    publishers: Publishers = field(default_factory=Publishers)
 
     def __post_init__(self) -> None:
         self.rates.writes = WriteQueue(self.settings.server.rpc_hold_timeout_s, self.identity.datacenter)
@@ -75,13 +76,13 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
 
     def own_hint(self, role: str) -> Hint:
         """Creates the hint of a service in this process. It is shared unless the gateway runs here too."""
-        return Hint(role, None if self.wiring.is_here("gateway") else self.path)
+        return Hint(role, None if self.wiring.is_here("gateway") else self.path, self.publishers)
 
     def hint_of(self, role: str) -> HintReader | None:
-        """Creates a reader for the hint of a service, if that may run in another process with this data directory."""
+        """Creates a reader for the hint of a service, if that may run in another process on this host."""
         if self.path is None or self.wiring.is_here(role) or (role == "consensus" and not self.identity.server):
             return None
-        return HintReader(role, self.path)
+        return HintReader(role, self.path, self.publishers)
 
     def gossip(self) -> GossipClient:
         return GossipClient(self.wiring.channel("gossip"))

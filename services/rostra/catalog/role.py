@@ -78,7 +78,7 @@ from rostra.catalog.sessions.servicer import SessionServicer
 from rostra.catalog.streams.servicer import CatalogStreamServicer, another_cluster
 from rostra.common.access.modes import enforces
 from rostra.common.beats import next_beat
-from rostra.common.hints import HintReader
+from rostra.common.hints import HintReader, read_scope
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.model.admission import Heritage
 from rostra.common.model.authors import Author, AuthorKind
@@ -230,7 +230,7 @@ class CatalogRole:
             patience_s,
             hold_s=hold_s,
             rng=rng,
-            read_hint=lambda: hint.mark(self.driver.cluster_id) if hint else None,
+            read_hint=lambda process_id: hint.mark(read_scope(self.driver.cluster_id, process_id)) if hint else None,
         )
 
     def _build_cluster(self) -> None:

@@ -1,8 +1,8 @@
 """Hints: numbers in shared memory that show the processes of one host that nothing has changed (docs/design/processes.md#hints).
 
 The owner publishes the next number before the change is visible anywhere. A hint only saves a call: in any doubt, a reader gets None, and
-asks over gRPC. The page is an anonymous file, so a stalled disk cannot block its owner. A socket in the data directory hands it out,
-together with a pipe that closes when the owner ends.
+asks over gRPC. The page is an anonymous file, so a stalled disk cannot block its owner. A socket that is named after the owner's
+process hands it out, together with a pipe that closes when the owner ends.
 """
 
 from __future__ import annotations
@@ -12,10 +12,12 @@ import logging
 import math
 import mmap
 import os
+import secrets
 import select
 import socket
 import struct
 import weakref
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -27,15 +29,19 @@ from rostra.common.accepting import PAUSE_S
 from rostra.common.disk_threads import on_disk
 from rostra.common.listening import Ownership, bind_path, remove_closed_socket
 from rostra.common.memory_files import open_in_memory
+from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
 from rostra.common.system import uptime_s
 from rostra.errors import RostraError
+from rostra.v1.processes_pb2 import NodeProcess
 
 log = logging.getLogger("rostra.agent")
 
 Mark: TypeAlias = tuple[object, int]
 """A page and its number. Numbers of different pages are unrelated."""
 
+DIRECTORY: Final = "hints"
+"""In the data directory. It has only the sockets, so that containers can share it and keep their data apart."""
 RETRY_S: Final = 1.0
 HANDSHAKE_S: Final = 0.05
 """A slower handshake is repeated, because the reader must subtract its duration from every deadline."""
@@ -45,24 +51,48 @@ _PAGE: Final = struct.Struct("=16sI")
 _READS: Final = _PAGE.size
 """The offset of a byte in which readers count their reads, so that a follower keeps its read grant. Counts may be lost."""
 _CLOCK: Final = struct.Struct("=d")
+_ID_DIGITS: Final = 7
+"""A socket's name is the role's initial and this much of the process ID. Its path then fits wherever ``consensus.sock`` does."""
+_UP: Final = frozenset(state.value for state in ProcessState if state.is_up)
 
 SAVED_READS: Final = Counter("rostra_hinted_reads", "Reads that reused the last barrier or response, since nothing had changed", ["reused"])
+
+
+class Publishers:
+    """The process that gossip has admitted for each role. There is none while gossip does not respond."""
+
+    def __init__(self) -> None:
+        self.own_id = secrets.token_hex(8)
+        self.ids: dict[str, str] = {}
+        self.listeners: list[Callable[[], None]] = []
+
+    def follow(self, processes: Iterable[NodeProcess]) -> None:
+        self.ids = {role: each.id for each in processes if each.state in _UP for role in each.roles}
+        for listener in self.listeners:
+            listener()
 
 
 class Hint(Part):
     """The owner's side. Without a ``directory``, only this process reads it."""
 
-    def __init__(self, role: str, directory: Path | None) -> None:
+    def __init__(self, role: str, directory: Path | None, publishers: Publishers) -> None:
         self.name = f"hint of {role}"
-        self._path = directory and directory / f"{role}.hint"
+        self.process_id = publishers.own_id
+        self._role = role
+        self._publishers = publishers
+        self._path = directory and _socket_path(directory, role, self.process_id)
+        self._last = 0, 0.0, ""
         self._page: mmap.mmap | bytearray = bytearray(_READS + 1)
         self._changes = 0
         self._shared: tuple[socket.socket, list[int]] | None = None
         self._resources = ExitStack()
+        publishers.listeners.append(lambda: self.publish(*self._last))
 
     def publish(self, number: int, deadline: float, scope: str) -> None:
         """Publishes ``number`` until ``deadline`` on ``uptime_s``, for readers that expect the same ``scope``. 0 withdraws the hint."""
-        value = _VALUE.pack(number, deadline)
+        self._last = number, deadline, scope
+        is_admitted = self._publishers.ids.get(self._role) == self.process_id
+        value = _VALUE.pack(number if is_admitted else 0, deadline)
         self._page[: _PAGE.size] = _PAGE.pack(value, crc32(value + scope.encode()))
 
     def count_change(self, scope: str) -> None:
@@ -85,6 +115,9 @@ class Hint(Part):
             os.write(file, self._page)
             self._page = mmap.mmap(file, 0)
             lifeline, _ = map(self._owned, os.pipe())
+            self._path.parent.mkdir(mode=0o700, exist_ok=True)
+            for earlier in self._path.parent.glob(self._role[0] + "[0-9a-f]" * _ID_DIGITS):
+                remove_closed_socket(str(earlier))
             self._resources.callback(remove_closed_socket, str(self._path))
             listener = self._resources.enter_context(bind_path("hint", str(self._path), Ownership(mode=0o600)))
             listener.listen()
@@ -116,7 +149,8 @@ class Hint(Part):
 class _Page:
     """The page of another process. The constructor blocks, and raises ``OSError``, ``ValueError`` or ``struct.error``."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, owner: str) -> None:
+        self.owner = owner
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(HANDSHAKE_S)
             asked_at = uptime_s()
@@ -136,20 +170,22 @@ class _Page:
 
 
 class HintReader:
-    """The side of another process. It connects when it is used."""
+    """The side of another process. It connects when it is used, and only to the process that gossip has admitted."""
 
-    def __init__(self, role: str, directory: Path) -> None:
-        self._path = directory / f"{role}.hint"
+    def __init__(self, role: str, directory: Path, publishers: Publishers) -> None:
+        self._role = role
+        self._directory = directory
+        self._publishers = publishers
         self._page: _Page | None = None
         self._retry_at = 0.0
 
     def mark(self, scope: str) -> Mark | None:
         """Returns the number for requests that arrived before this call, or None if the service must be asked."""
-        page = self._page
-        if page is None or page.owner_end.poll(0):
-            if uptime_s() >= self._retry_at:
+        page, owner = self._page, self._publishers.ids.get(self._role)
+        if page is None or page.owner != owner or page.owner_end.poll(0):
+            if owner and uptime_s() >= self._retry_at:
                 self._page, self._retry_at = None, math.inf
-                on_disk(self._connect)
+                on_disk(self._connect, owner)
             return None
         value, checksum = _PAGE.unpack_from(page.memory)
         number, deadline = _VALUE.unpack(value)
@@ -158,7 +194,16 @@ class HintReader:
         page.memory[_READS] = min(page.memory[_READS] + 1, 255)
         return page, number
 
-    def _connect(self) -> None:
+    def _connect(self, owner: str) -> None:
         with suppress(OSError, ValueError, struct.error):
-            self._page = _Page(self._path)
+            self._page = _Page(_socket_path(self._directory, self._role, owner), owner)
         self._retry_at = uptime_s() + RETRY_S
+
+
+def read_scope(cluster_id: str, process_id: str) -> str:
+    """Returns the scope of a read index. A reader names the consensus process behind its connection, since another may have another log."""
+    return cluster_id + process_id
+
+
+def _socket_path(directory: Path, role: str, process_id: str) -> Path:
+    return directory / DIRECTORY / (role[0] + process_id[:_ID_DIGITS])

@@ -18,7 +18,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rostra.common.hints import HintReader, Mark
+from rostra.common.hints import HintReader, Mark, read_scope
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.history import Relation
 from rostra.common.model.servers import Datacenter
@@ -197,7 +197,7 @@ class WatchDriver:
 
     def read_hint(self) -> Mark | None:
         """Returns the read index that consensus publishes on this host."""
-        return None if self._hint is None else self._hint.mark(self.subscriptions.cluster_id)
+        return None if self._hint is None else self._hint.mark(read_scope(self.subscriptions.cluster_id, self._contact.consensus_process))
 
     @property
     def answers_fresh(self) -> bool:

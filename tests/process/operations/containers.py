@@ -99,12 +99,13 @@ class Container:
     def connect(self, *, is_connected):
         ip("link", "set", self.name, *(("master", "hub") if is_connected else ("nomaster",)))
 
-    def copy_volume(self):
+    def copy_volume(self, *, stays_frozen=False):
         """Returns a snapshot, as a storage system takes it."""
         self.process.send(signal.SIGSTOP)
         copy = new_volume()
         shutil.copytree(self.volume, copy, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.sock", "*.ports", "*.hint"))
-        self.process.send(signal.SIGCONT)
+        if not stays_frozen:
+            self.process.send(signal.SIGCONT)
         return copy
 
 

@@ -3,17 +3,19 @@
 import itertools
 import re
 from contextlib import suppress
+from functools import partial
 
 import dns.exception
 import httpx
 
 from tests.support.waiting import eventually
 
+from ..harness.hints import saved_reads_at
 from ..harness.http import PLAIN
 from ..harness.names import Resolver
 from ..harness.program import prepared_rostra
 from ..pages.journey_scene import FIVE
-from .containers import Container
+from .containers import Container, new_volume
 
 RECOVERY_S = 100
 NUMBERS = itertools.count()
@@ -29,6 +31,7 @@ class Server:
     def __init__(self, engine, names, settings, hostname, data="own", token="", program=None):
         self.engine, self.names, self.settings, self.hostname, self.data, self.token = engine, names, settings, hostname, data, token
         self.containers = {}
+        self.node, self.hints = hostname, new_volume()
         self.value = self.registered_at = None
         """The acknowledged value of the key, and the CreateIndex of the service. None after a documented loss."""
         for role in FIVE:
@@ -37,10 +40,13 @@ class Server:
     def __getitem__(self, role):
         return self.containers[role]
 
+    @property
+    def http_address(self):
+        return f"{self['gateway'].address}:8500"
+
     def create(self, role, volume=None, settings=(), **options):
-        return Container(
-            self.engine, self.names, role, self.settings | dict(settings), volume, self.hostname * (role == "gossip"), **options
-        )
+        settings = self.settings | dict(settings) | {"HINTS": str(self.hints) * (role != "dns")}
+        return Container(self.engine, self.names, role, settings, volume, self.hostname * (role == "gossip"), **options)
 
     def use(self, container):
         self.containers[container.role] = container
@@ -56,11 +62,11 @@ class Server:
         self.use(self.create(role, volume or self[role].volume, **options))
 
     def ask(self, path, method="GET", body=None, timeout=10):
-        url = f"http://{self['gateway'].address}:8500/v1/{path}"
+        url = f"http://{self.http_address}/v1/{path}"
         return httpx.request(method, url, json=body, headers={"X-Consul-Token": self.token}, timeout=timeout, **PLAIN)
 
     def run(self, *words):
-        environment = {"CONSUL_HTTP_ADDR": f"{self['gateway'].address}:8500", "CONSUL_HTTP_TOKEN": self.token}
+        environment = {"CONSUL_HTTP_ADDR": self.http_address, "CONSUL_HTTP_TOKEN": self.token}
         return prepared_rostra().run(self.engine.logs, *words, env=environment)
 
     def resolve(self, name):
@@ -136,6 +142,19 @@ class Server:
         ):
             self.write(f"agent/{path}", body)
             self.until(lambda states=states: shows(states), f"the effect of {path}")
+
+    def uses_hints(self, *kinds):
+        """A ``barrier`` is reused with the hint of consensus, and a ``response`` with that of gossip."""
+        saved = partial(saved_reads_at, f"{self['gateway'].address}:9107")
+        before = {kind: saved(kind) for kind in kinds}
+
+        def has_saved():
+            with httpx.Client(headers={"X-Consul-Token": self.token}, **PLAIN) as client:
+                for path in ("catalog/nodes", "agent/members") * 20:
+                    client.get(f"http://{self.http_address}/v1/{path}")
+            return all(saved(kind) > before[kind] for kind in kinds)
+
+        self.until(has_saved, f"the gateway reuses {kinds}")
 
     def is_well(self):
         self.status_says(0)

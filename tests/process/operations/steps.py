@@ -9,8 +9,11 @@ from pathlib import Path
 
 from ..deploy.previous import commit_of, prepared_version
 from ..harness import etcd
+from ..harness.hints import saved_reads_at
 from ..harness.program import prepared_rostra
+from ..harness.register import clients, transaction
 from ..pages.journey_scene import FIVE, settings_of
+from ..pages.machines import ip
 from .containers import OUTSIDE, Engine, Names, new_volume
 from .server import Server
 
@@ -142,9 +145,7 @@ class Operations:
         """The container is cut off or frozen, and replaced with a snapshot of its volume. Then it comes back."""
         own, old = self.own, self.own[role]
         old.connect(is_connected=fault != "partition")
-        copy, starts = old.copy_volume(), old.starts
-        if fault == "freeze":
-            old.process.send(signal.SIGSTOP)
+        copy, starts = old.copy_volume(stays_frozen=fault == "freeze"), old.starts
         own.use(own.create(role, copy))
         own.serves()
         own.register()
@@ -183,6 +184,33 @@ class Procedures(Operations):
             for role in FIVE:
                 if server[role] not in self.engine.containers:
                     server.replace(role, new_volume() if role in empty else None, **options)
+
+    def linearizable(self, name, *arguments):
+        """Plays a step while clients read and write at every server."""
+        for server in self.servers:
+            server.write("txn", transaction())
+        with clients(self.servers) as history:
+            self.own.uses_hints("barrier")
+            getattr(self, name)(*arguments)
+            self.own.uses_hints("barrier")
+            history.goes_on()
+
+    def unused_successor(self):
+        """Gossip loses consensus and admits a copy, but the catalog still writes to the first one. So the copy's index stands still."""
+        own, first = self.own, self.own["consensus"]
+        ip("-n", first.name, "route", "add", "blackhole", own["gossip"].address)
+        second = own.create("consensus", first.copy_volume())
+        own.until(
+            lambda: (second.hostname, "running") in [(each["Host"], each["State"]) for each in own.ask("agent/processes").json()],
+            "it is admitted",
+        )
+        with clients([own]) as history:
+            history.goes_on()  # the metric lags
+            saved = saved_reads_at(f"{own['gateway'].address}:9107", "barrier")
+            history.goes_on()
+            assert saved_reads_at(f"{own['gateway'].address}:9107", "barrier") == saved
+        second.remove(signal.SIGTERM)
+        ip("-n", first.name, "route", "del", "blackhole", own["gossip"].address)
 
     def without_gossip(self):
         own = self.own
@@ -291,6 +319,8 @@ def main():
             name, *arguments = step.split()
             getattr(operator, name)(*arguments)
             operator.own.is_well()
+            if step != "upgrade 0.9.0":  # which keeps its hints outside of the volume
+                operator.own.uses_hints("response", *["barrier"] * (mode != "etcd"))
         for stranger in operator.strangers.values():
             stranger.is_well()
     finally:

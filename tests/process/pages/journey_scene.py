@@ -35,13 +35,21 @@ for address, method in zip(addresses, methods, strict=True):
 """
 
 
+def changes_of(step):
+    return [each.text for each in blocks(GUIDE) if each.language == "diff"][STEPS.index(step)].splitlines()
+
+
 def settings_of(step):
-    """Returns the variables after the guide's changes up to this step."""
+    """Returns the variables after the guide's changes up to this step, in its variant with a host for each service."""
     lines = []
-    for change in [each.text for each in blocks(GUIDE) if each.language == "diff"][: STEPS.index(step) + 1]:
-        for line in change.splitlines():
+    for each in STEPS[: STEPS.index(step) + 1]:
+        for line in changes_of(each):
             (lines.append if line[0] == "+" else lines.remove)(line[1:])
-    return dict(line.split("=") for line in lines)
+    settings = dict(line.replace("/etc/rostra-secrets", "secrets").split("=") for line in lines if line.startswith("ROSTRA_"))
+    if settings.pop("ROSTRA_ADVERTISE_ADDR", None):
+        settings["ROSTRA_RETRY_JOIN"] = settings["ROSTRA_RETRY_JOIN"].replace("10.0.0.", "gossip-")
+        settings |= {f"ROSTRA_UPSTREAMS_{role.upper()}": f"{role}-1" for role in FIVE[:3]}
+    return settings
 
 
 class Traveller(play.Player):
@@ -88,13 +96,15 @@ class Traveller(play.Player):
 
     def _start_all(self, step):
         if step == "secure":
-            self._type(next(each.text for each in blocks(GUIDE) if each.text.startswith("rostra init")) + ". secrets/admin.env")
+            init = next(each.text for each in blocks(GUIDE) if each.text.startswith("rostra init"))
+            self._type(init.replace("10.0.0.", "catalog-") + ". secrets/admin.env")
         for number in range(1, self._count + 1):
             settings = settings_of(step if step != GROWN else "containers" if number == 1 else "three servers")
             lines = [re.sub(r"-1(\.key)?$", rf"-{number}\1", f"{name}={value}") for name, value in settings.items()]
             (folder := self._folder / str(number)).mkdir()
             (folder / "rostra.env").write_text("\n".join(lines) + "\n")
             (folder / "secrets").symlink_to("../secrets")
+            self._type(f"(cd {number}; set -a; . ./rostra.env; rostra validate -quiet {'-services' * (step == 'development')})")
             for role in reversed(FIVE):
                 self._start(role, number)
             if step == GROWN:

@@ -3,6 +3,7 @@
 import asyncio
 import math
 import os
+import socket
 import sys
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -11,10 +12,13 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from rostra.common import hints
-from rostra.common.hints import Hint, HintReader
+from rostra.common.hints import Hint, HintReader, Publishers
 from rostra.common.system import uptime_s
+from rostra.v1.processes_pb2 import NodeProcess
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs shared memory")
+
+FIRST, SECOND = "1" * 16, "2" * 16
 
 
 @pytest.fixture
@@ -25,9 +29,20 @@ def directory(monkeypatch):
         yield Path(name)
 
 
+def listed(process_id, state="running"):
+    return NodeProcess(id=process_id, roles=["consensus"], state=state)
+
+
+def listing(process_id):
+    publishers = Publishers()
+    publishers.own_id = process_id
+    publishers.follow([listed(process_id)])
+    return publishers
+
+
 @asynccontextmanager
-async def owner(directory):
-    hint = Hint("consensus", directory)
+async def owner(directory, publishers=None):
+    hint = Hint("consensus", directory, publishers or listing(FIRST))
     hint.publish(7, math.inf, "cluster")
     await hint.start()
     serving = asyncio.create_task(hint.run())
@@ -46,7 +61,7 @@ async def first_mark(reader):
 
 
 async def test_a_reader_gets_only_a_valid_number(directory):
-    reader = HintReader("consensus", directory)
+    reader = HintReader("consensus", directory, listing(FIRST))
     async with owner(directory) as hint:
         page, number = await first_mark(reader)
         assert (number, hint.take_reads(), hint.take_reads()) == (7, 1, 0)
@@ -60,10 +75,10 @@ async def test_a_reader_gets_only_a_valid_number(directory):
 
 
 async def test_the_same_number_of_a_successor_is_another_mark(directory):
-    reader = HintReader("consensus", directory)
+    reader = HintReader("consensus", directory, listing(FIRST))
     async with owner(directory):
         before = await first_mark(reader)
-    assert (reader.mark("cluster"), os.listdir(directory)) == (None, [])
+    assert (reader.mark("cluster"), os.listdir(directory / "hints")) == (None, [])
     async with owner(directory):
         assert await first_mark(reader) != before
 
@@ -71,7 +86,7 @@ async def test_the_same_number_of_a_successor_is_another_mark(directory):
 async def test_a_deadline_counts_on_the_owners_clock(directory, monkeypatch):
     send = hints.socket.send_fds
     monkeypatch.setattr(hints.socket, "send_fds", lambda to, _, files: send(to, [hints._CLOCK.pack(uptime_s() + 1000)], files))
-    reader = HintReader("consensus", directory)
+    reader = HintReader("consensus", directory, listing(FIRST))
     async with owner(directory) as hint:
         await first_mark(reader)
         hint.publish(7, uptime_s() + 1000, "cluster")
@@ -81,8 +96,8 @@ async def test_a_deadline_counts_on_the_owners_clock(directory, monkeypatch):
 async def test_a_python_without_memfd_shares_its_page(directory, monkeypatch):
     monkeypatch.delattr(os, "memfd_create", raising=False)
     async with owner(directory):
-        assert os.listdir(directory) == ["consensus.hint"]
-        assert (await first_mark(HintReader("consensus", directory)))[1] == 7
+        assert os.listdir(directory / "hints") == ["c1111111"]
+        assert (await first_mark(HintReader("consensus", directory, listing(FIRST))))[1] == 7
 
 
 async def test_an_owner_runs_without_shared_memory(directory, monkeypatch):
@@ -95,3 +110,37 @@ async def test_an_owner_runs_without_shared_memory(directory, monkeypatch):
         before = hint.mark("")
         hint.count_change("")
         assert (hint.mark("") != before, os.listdir(directory)) == (True, [])
+
+
+@pytest.mark.parametrize("processes", [[], [listed(SECOND)], [listed(FIRST, "down")]], ids=["no gossip", "replaced", "down"])
+async def test_only_an_admitted_process_publishes(directory, processes):
+    reader = HintReader("consensus", directory, listing(FIRST))
+    async with owner(directory, publishers := listing(FIRST)) as hint:
+        page, _ = await first_mark(reader)
+        publishers.follow(processes)
+        assert reader.mark("cluster") is None
+        hint.publish(8, math.inf, "cluster")
+        assert reader.mark("cluster") is None
+        publishers.follow([listed(FIRST)])
+        assert reader.mark("cluster") == (page, 8)
+
+
+async def test_a_reader_leaves_a_predecessor_that_still_publishes(directory):
+    reader = HintReader("consensus", directory, publishers := listing(FIRST))
+    async with owner(directory), owner(directory, listing(SECOND)) as successor:
+        successor.publish(9, math.inf, "cluster")
+        assert (await first_mark(reader))[1] == 7
+        publishers.follow([listed(SECOND), listed(FIRST, "down")])
+        assert (await first_mark(reader))[1] == 9
+        publishers.follow([])
+        assert reader.mark("cluster") is None
+
+
+async def test_an_owner_removes_only_the_sockets_of_killed_predecessors(directory):
+    (shared := directory / "hints").mkdir()
+    (shared / "c3333333").touch()
+    for name in ("c2222222", "other"):
+        with socket.socket(socket.AF_UNIX) as killed:
+            killed.bind(str(shared / name))
+    async with owner(directory):
+        assert sorted(os.listdir(shared)) == ["c1111111", "c3333333", "other"]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rostra.common.hints import Hint
+from rostra.common.hints import Hint, Publishers
 from rostra.common.model.consistency import Consistency
 from tests.support.waiting import until
 
@@ -11,7 +11,7 @@ pytestmark = pytest.mark.parametrize("world", ["in-process"], indirect=True)
 
 @pytest.fixture
 def hint():
-    return Hint("consensus", None)
+    return Hint("consensus", None, Publishers())
 
 
 @pytest.fixture

@@ -41,7 +41,7 @@ def build(process: ProcessContext, members: GossipClient) -> NodeLink:
     address = process.folder.socket(settings.roles.run[0]) if process.folder is not None else ""
     if address and settings.roles.dev_dir:
         address = settings.roles.dev_addr
-    own = OwnProcess(settings, address, process.tokens, reload=process.reloader.reload, stop=process.stop)
+    own = OwnProcess(settings, address, process.tokens, reload=process.reloader.reload, stop=process.stop, publishers=process.publishers)
     parts, handlers = _build_telemetry(process), Handlers()
     first_tags: Mapping[str, Mapping[str, str]] = {}
     if wiring.is_here("gossip"):

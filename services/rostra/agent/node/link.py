@@ -103,6 +103,7 @@ class Link(Part):
             if self._failure is None:
                 self._own.gossip_has_ended()
             self._failure = failure
+            self._own.publishers.follow(())
             self._own.link_failures += 1
             self._tried.set()
             if isinstance(failure, Conflict):  # gossip has admitted another process
@@ -133,6 +134,7 @@ class Link(Part):
                     pass
             if message.processes:
                 self._listed, self._failure = message.processes, None
+                self._own.publishers.follow(self._listed)
                 self._tried.set()
             elif message.HasField("order"):
                 running = {order_id: task for order_id, task in running.items() if not task.done()}

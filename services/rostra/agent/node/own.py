@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import secrets
 import socket
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
@@ -15,6 +14,7 @@ from rostra.agent.config.addresses.machine import is_unspecified, this_machine
 from rostra.agent.node.metrics import own_metrics
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, OBSERVER, ROLES
 from rostra.agent.process import Role
+from rostra.common.hints import Publishers
 from rostra.common.listening import UNIX
 from rostra.common.model.addresses import host_port
 from rostra.common.model.processes import ProcessState
@@ -42,8 +42,18 @@ Reload = Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]]
 class OwnProcess:
     """``door`` is the socket of this process, if it has one. ``tokens`` is None without the ``acl`` block."""
 
-    def __init__(self, settings: Settings, door: str, tokens: AgentTokens | None, *, reload: Reload, stop: Callable[[], None]) -> None:
-        self.id = secrets.token_hex(8)
+    def __init__(
+        self,
+        settings: Settings,
+        door: str,
+        tokens: AgentTokens | None,
+        *,
+        reload: Reload,
+        stop: Callable[[], None],
+        publishers: Publishers | None = None,
+    ) -> None:
+        self.publishers = publishers or Publishers()
+        self.id = self.publishers.own_id
         run = [OBSERVER if role == "catalog" and settings.roles.observer else role for role in settings.roles.run]
         self.roles = sorted(run, key=ROLES.index)
         self.tokens = tokens

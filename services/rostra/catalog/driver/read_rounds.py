@@ -44,13 +44,12 @@ def catching_up(applied_index: int, read_index: int) -> str:
 class _Batches:
     """The reads of one consistency: ``sent`` wait for the round in flight, ``filling`` for the next one."""
 
-    __slots__ = ("filling", "mark", "number", "sent")
+    __slots__ = ("filling", "number", "sent")
 
     def __init__(self) -> None:
         self.filling: list[asyncio.Future[int]] = []
         self.sent: list[asyncio.Future[int]] = []
         self.number = 0
-        self.mark: Mark | None = None
 
 
 class ReadRounds:
@@ -64,7 +63,7 @@ class ReadRounds:
         *,
         hold_s: float,
         rng: random.Random,
-        read_hint: Callable[[], Mark | None],
+        read_hint: Callable[[str], Mark | None],
     ) -> None:
         self._consensus = consensus
         self._applied = applied
@@ -79,8 +78,8 @@ class ReadRounds:
         self._disk_problem = ""
         self._look_at_disk = asyncio.Event()
         self._read_hint = read_hint
-        self._page: object = None
-        """The hint page of the process that last answered a round. A successor may have another log."""
+        self.consensus_process = ""
+        """The process that answers the rounds. ``read_hint`` takes it, because only its hint counts."""
 
     async def wait_until_fresh(self, consistency: Consistency, timeout_s: float | None = None, read_index: int | None = None) -> int:
         """Waits until the state is fresh enough, and returns an index that it has reached. A stale read does not wait. Raises ``failure()``
@@ -132,10 +131,9 @@ class ReadRounds:
         """The read index from consensus on this host, if a lease or grant covers it; else 0. This saves a round."""
         if consistency not in self._batches:
             return 0
-        if self._page is None or consistency is not Consistency.DEFAULT:
-            return self._consensus.read_index_at_once(consistency)
-        page, index = self._read_hint() or (None, 0)
-        return index if page is self._page and not self._applied.is_in_doubt else 0
+        if consistency is Consistency.DEFAULT and (mark := self._read_hint(self.consensus_process)):
+            return 0 if self._applied.is_in_doubt else mark[1]
+        return self._consensus.read_index_at_once(consistency)
 
     async def run(self) -> None:
         """Runs until cancelled: keeps a stream to consensus open, and sends the rounds on it."""
@@ -145,6 +143,7 @@ class ReadRounds:
                 async with self._consensus.read_index() as stream:
                     backoff.reset()
                     self._is_cut_off = False
+                    self.consensus_process = stream.process_id
                     await run_until_first_ends(receive=self._receive(stream), send=self._send(stream), disk=self._watch_disk())
             except RostraError:
                 pass  # the driver also depends on consensus, and logs the reason
@@ -180,7 +179,7 @@ class ReadRounds:
                 if batches.filling and not batches.sent:
                     batches.sent, batches.filling = batches.filling, []
                     self._last_number += 1
-                    batches.number, batches.mark = self._last_number, self._read_hint()
+                    batches.number = self._last_number
                     metrics.READ_ROUNDS.labels(consistency.name.lower()).inc()
                     await stream.send(batches.number, consistency, self._hold_s)
             await self._asked.wait()
@@ -190,8 +189,6 @@ class ReadRounds:
             if batches.number != result.round:
                 continue
             sent, batches.sent = batches.sent, []
-            if result.error is None and batches.mark is not None:
-                self._page = batches.mark[0]
             for future in sent:
                 if future.done():
                     continue
@@ -208,7 +205,7 @@ class ReadRounds:
 
     def _stream_lost(self) -> None:
         """Moves the reads of the lost round to the next one."""
-        self._page = None
+        self.consensus_process = ""
         for batches in self._batches.values():
             batches.filling = batches.sent + batches.filling
             batches.sent = []

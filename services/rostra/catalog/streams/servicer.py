@@ -519,7 +519,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     def _contact(self) -> Contact:
         contact = self._leadership.contact(self._driver.state.applied_index)
-        return replace(contact, caught_up=self._was_fresh, hindrance=self._reads.hindrance() or self._link_hindrance(contact))
+        hindrance = self._reads.hindrance() or self._link_hindrance(contact)
+        return replace(contact, caught_up=self._was_fresh, hindrance=hindrance, consensus_process=self._reads.consensus_process)
 
 
 ANOTHER_CLUSTER: Final = "the catalog belongs to another cluster now, or its log was put back"

@@ -38,6 +38,8 @@ class Contact(Struct, frozen=True):
     next_within_ms: int = 0
     clock_ms: int = 0
     hindrance: str = ""
+    consensus_process: str = ""
+    """The consensus process whose hint is valid for this catalog, if any."""
 
     @property
     def is_sound(self) -> bool:

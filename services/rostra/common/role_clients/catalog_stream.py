@@ -389,4 +389,5 @@ def _contact(message: catalog_stream_pb2.Contact) -> Contact:
         next_within_ms=message.next_within_ms,
         clock_ms=message.clock_ms,
         hindrance=message.hindrance,
+        consensus_process=message.consensus_process,
     )

@@ -205,6 +205,13 @@ class ProposeStream(BidiStream[consensus_pb2.ProposeRequest, consensus_pb2.Propo
 class ReadIndexStream(BidiStream[consensus_pb2.ReadIndexRequest, consensus_pb2.ReadIndexResponse]):
     """Sends read rounds, and receives their indexes."""
 
+    process_id = ""
+    """The consensus process that responds, if it publishes a hint."""
+
+    def _accept(self, message: consensus_pb2.ReadIndexResponse) -> None:
+        super()._accept(message)
+        self.process_id = message.hello.process_id
+
     async def send(self, number: int, consistency: Consistency, timeout_s: float) -> None:
         """Starts a round. Its index is valid for every read that began before this call."""
         mode = common_pb2.Consistency.ValueType(consistency.value)

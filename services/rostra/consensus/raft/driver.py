@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequen
 from random import Random
 from typing import Final
 
-from rostra.common.hints import Hint
+from rostra.common.hints import Hint, read_scope
 from rostra.common.model.consensus import Committed, TakeEntries
 from rostra.common.model.keys import SMALL_COMMAND_BYTES
 from rostra.common.rpc.hold_time import HOLD_S
@@ -257,7 +257,8 @@ class Consensus:
         """Publishes the read index. Call it after the core has changed, and before a message or a delivery can reveal that."""
         if self._hint is not None:
             index, deadline = self.core.read_hint(self._hint.take_reads())
-            self._hint.publish(0 if self._stopped else index, min(deadline, self._clock() + HINT_S), self.core.cluster_id)
+            scope = read_scope(self.core.cluster_id, self._hint.process_id)
+            self._hint.publish(0 if self._stopped else index, min(deadline, self._clock() + HINT_S), scope)
 
     def _perform(self, ready: Ready, now: float) -> None:
         self.publish_hint()

@@ -141,6 +141,7 @@ class ConsensusRole:
         self._succession = Succession(self.consensus, self._peers.ask_status_of, hand_over, elects=True)
         membership = RaftMembership(self.consensus, self._peers)
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
+        self.servicer.process_id = hint.process_id if hint else ""
         self.raft_servicer = RaftServicer(self.consensus, identity, promises, settings.check_command)
 
     def build_fitness(self, gossip: GossipClient) -> Fitness:

@@ -67,13 +67,17 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
         """For an engine whose log does not show that the servers reach each other."""
         self.fitness: Fitness | None = None
         """None for a server without a server port."""
+        self.process_id = ""
+        """Set if this process publishes a hint."""
 
     @property
     def _cluster_id(self) -> str:
         return self._engine.view.cluster_id
 
     def _hello(self) -> common_pb2.Hello:
-        return make_hello(self._identity, "consensus", self._cluster_id)
+        hello = make_hello(self._identity, "consensus", self._cluster_id)
+        hello.process_id = self.process_id
+        return hello
 
     async def Propose(self, request_iterator: Any, context: Any) -> AsyncIterator[consensus_pb2.ProposeResponse]:
         sender = await self._welcome(request_iterator)

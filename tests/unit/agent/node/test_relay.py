@@ -200,3 +200,16 @@ async def test_a_second_process_is_refused_until_the_first_has_gone(role) -> Non
         await world.node(second)
         assert [each.id for each in relay.processes() if role in each.roles] == [second.id]
     troubles.forget_all()
+
+
+@in_virtual_time
+async def test_hints_count_only_while_gossip_lists_their_processes() -> None:
+    async with running() as world:
+        relay, process = await world.gossip(), own("consensus")
+        await world.node(process)
+        assert process.publishers.ids == {each.roles[0]: each.id for each in relay.processes()}
+        seen = []
+        process.publishers.listeners.append(lambda: seen.append(process.publishers.ids.get("consensus")))
+        relay._part_with(process.id, "its connection has broken")
+        await asyncio.sleep(5)
+        assert (seen[0], seen[-1]) == (None, process.id)
