@@ -170,16 +170,16 @@ def headlines(report: Report) -> str:
 
 
 def _comparison(row: Row | None) -> str:
-    """Describes the result in words. It is marked as noisy unless the same system won every round."""
+    """Returns both sizes, or the ratio of the rates with the quartiles of the rounds."""
     if row is None or row.ratio is None:
         return MISSING
-    advantage = plots.advantage(row)
-    factor = _number(max(advantage, 1 / advantage), 2)
-    if factor == "1":
-        return "similar"
-    better, worse = ("smaller", "larger") if row.unit == "MB" else ("faster", "slower")
-    noise = " (noisy)" if row.ratios and min(row.ratios) <= 1 <= max(row.ratios) else ""
-    return f"{factor}\N{MULTIPLICATION SIGN} {better if advantage > 1 else worse}{noise}"
+    if row.unit == "MB":
+        size = f"{row.value:.0f} MB"
+        return f"{f'**{size}**' if row.ratio > 1 else size} ({CONSUL}: {row.peer_value:.0f})"
+    if len(row.ratios) < 2:
+        return _median_ratio(row)
+    low, _, high = statistics.quantiles(row.ratios, method="inclusive")
+    return f"{_median_ratio(row)} ({_number(low, 2)}\N{EN DASH}{_number(high, 2)})"
 
 
 def _figure(samples: Sequence[float], unit: str) -> str:

@@ -30,7 +30,7 @@ from docs.reference.markup import Page, cell, code, table
 from docs.reference.python_api import python_api
 from rostra.agent.config.help import default_text
 from rostra.agent.config.key import Key, Support
-from rostra.agent.config.keys import DEFINITION_FIELDS, GROUPS
+from rostra.agent.config.keys import DEFINITION_FIELDS, GROUPS, SETTINGS
 from rostra.agent.node.metrics import UP, UP_MEANS
 from rostra.cli.described import CommandText, FlagText, commands
 from rostra.cli.exits import EXIT_CODES
@@ -69,13 +69,13 @@ def configuration() -> Page:
     for title, rows in GROUPS:
         if effective := [key for key in rows if key.support is Support.WORKS and not _is_old_name(key)]:
             yield f"## {title}"
-            yield table(("key", "flag", "variable", "default", "what it is"), map(_setting, effective))
+            yield table(("key", "flag", "variable", "default", "description"), map(_setting, effective))
     yield "## Service and check definitions"
     yield (
         "The fields of `service`, `services`, `check` and `checks` in a configuration file; see "
         "[services and checks](../guides/use/services.md)."
     )
-    yield table(("field", "default", "what it is"), map(_definition_field, DEFINITION_FIELDS.values()))
+    yield table(("field", "default", "description"), map(_definition_field, DEFINITION_FIELDS.values()))
     yield "## Deprecated keys"
     yield "These keys and their variables still work."
     yield table(("key", "use instead"), [(code(key.path), code(key.deprecated)) for _, keys in GROUPS for key in keys if _is_old_name(key)])
@@ -109,6 +109,8 @@ def _definition_field(key: Key) -> Sequence[str]:
 
 
 def _meaning(key: Key) -> str:
+    if (default := re.sub(r"^tls\.\w+", "tls.defaults", key.path)) != key.path and default in SETTINGS and not key.why:
+        return f"Overrides {code(default)}." + (" **R**" if key.reloadable else "")
     sentences = [cell(key.help)]
     if key.choices:
         sentences.append(f"One of {', '.join(map(code, key.choices))}.")
@@ -129,17 +131,17 @@ def command_line() -> Page:
     shared = [flag for flag in known["acl policy list"].flags if flag.name in SHARED_FLAGS]
     yield "## Servers"
     yield "These commands run until they are stopped, and share the flags in [configuration](configuration.md)."
-    yield table(("command", "what it does"), [(code(f"rostra {name}"), cell(text)) for name, text in SERVERS.items()])
+    yield table(("command", "description"), [(code(f"rostra {name}"), cell(text)) for name, text in SERVERS.items()])
     for title, names in (("Client commands", CLIENTS), ("Offline tools", TOOLS)):
         yield f"## {title}"
         for name in names:
             create = known.get(name.removesuffix(" update") + " create") if name.endswith(" update") else None
             yield from _command(known[name], common, shared, create)
     yield "## Common client flags"
-    yield table(("flag", "what it does"), map(_flag, common))
+    yield table(("flag", "description"), map(_flag, common))
     yield "## Shared flags"
     yield "These apply to the commands that list them."
-    yield table(("flag", "what it does"), map(_flag, shared))
+    yield table(("flag", "description"), map(_flag, shared))
     yield "## Exit codes"
     yield table(("code", "meaning"), [(str(number), cell(text)) for number, text in EXIT_CODES.items()])
 
@@ -155,8 +157,10 @@ def _command(command: CommandText, common: Sequence[FlagText], shared: Sequence[
     if create and (names := [code(f"-{flag.name}") for flag in own if flag in create.flags]):
         yield f"As for `{create.command}`: {', '.join(names)}."
         own = [flag for flag in own if flag not in create.flags]
-    if own:
-        yield table(("flag", "what it does"), map(_flag, own))
+    if len(own) == 1:
+        yield ": ".join(_flag(own[0]))
+    elif own:
+        yield table(("flag", "description"), map(_flag, own))
 
 
 def _flag(flag: FlagText) -> Sequence[str]:
@@ -179,7 +183,7 @@ def http() -> Page:
     for area, found in areas.items():
         yield f"## {HEADINGS.get(area, area)}"
         yield table(
-            ("request", "what it does", "parameters", "body", "permissions"), map(_route, sorted(found, key=lambda route: route.path))
+            ("request", "description", "parameters", "body", "permissions"), map(_route, sorted(found, key=lambda route: route.path))
         )
     yield "## Permissions"
     yield (
@@ -242,7 +246,7 @@ def grpc() -> Page:
             source = Path(file.name).name
             yield f"{cell(comments.get((SERVICE, at), ''))} ([`{source}`](../../proto/rostra/v1/{source}))"
             rows = [_method(method, comments.get((SERVICE, at, METHOD, number), "")) for number, method in enumerate(service.method)]
-            yield table(("RPC", "what it does"), rows)
+            yield table(("RPC", "description"), rows)
 
 
 def _method(method: MethodDescriptorProto, comment: str) -> Sequence[str]:

@@ -20,7 +20,6 @@ import pytest
 
 from rostra.consensus.core.timing import MAX_DELAY_S
 
-TIMES = "\N{MULTIPLICATION SIGN}"
 ROOT = Path(__file__).parents[2]
 
 
@@ -84,7 +83,7 @@ def test_the_readme_shows_each_layout_in_its_own_column(benchmarks, found):
     part = found[names.LAYOUTS]
     part.add(msgspec.structs.replace(part.find(names.layout_row(names.SEPARATE, "KV read")), ours=[1000.0]))
     part.rows.remove(part.find(names.layout_row(names.CONTAINERS, "KV read")))
-    assert table(benchmarks, found)[2] == ["KV reads", f"2{TIMES} faster", f"4{TIMES} slower", "not measured"]
+    assert table(benchmarks, found)[2] == ["KV reads", "2", "**0.25**", "not measured"]
 
 
 def test_a_row_has_the_number_of_its_samples_and_a_range_if_they_differ(benchmarks: Any) -> None:
@@ -213,16 +212,14 @@ def test_demotions_are_counted_by_fault_and_contender(benchmarks):
 @pytest.mark.parametrize(
     ("ours", "unit", "shown"),
     [
-        ([290, 300, 310], "requests/s", f"3{TIMES} faster"),
-        ([64, 76, 79], "requests/s", f"1.3{TIMES} slower"),
-        ([90, 150, 160], "requests/s", f"1.5{TIMES} faster (noisy)"),
-        ([101], "requests/s", "similar"),
-        ([160], "ms", f"1.6{TIMES} slower"),
-        ([300], "MB", f"3{TIMES} larger"),
-        ([42], "MB", f"2.4{TIMES} smaller"),
+        ([10, 290, 300, 310, 900], "requests/s", "3 (2.9\N{EN DASH}3.1)"),
+        ([50, 64, 76, 110, 120], "requests/s", "**0.76** (0.64\N{EN DASH}1.1)"),
+        ([150], "requests/s", "1.5"),
+        ([300], "MB", "**300 MB** (Consul: 100)"),
+        ([42], "MB", "42 MB (Consul: 100)"),
     ],
 )
-def test_the_readme_describes_each_result_in_words(benchmarks, found, ours, unit, shown):
+def test_the_readme_gives_each_result_with_its_range(benchmarks, found, ours, unit, shown):
     name = benchmarks.row_names.layout_row(benchmarks.row_names.ONE_PROCESS, "KV read")
     row = benchmarks.rows.Row(name=name, unit=unit, ours=ours, peers=[100] * len(ours), more_is_better=unit == "requests/s")
     found[benchmarks.row_names.LAYOUTS].add(row)

@@ -136,3 +136,16 @@ def test_the_table_of_programs_has_the_versions_that_are_installed() -> None:
     assert "nomad" in {name for _, name, _ in pinned}
     assert {each for each in pinned - listed if each[1] != "version"} == set()
     assert {(script, name, version) for script, name, version in listed if version not in texts()[script]} == set()
+
+
+def test_the_readme_starts_soon_and_the_manual_stays_short():
+    lines = texts()["README.md"].splitlines()
+    assert [sum(command in line for line in lines[:40]) for command in ("rostra agent -dev", "pytest")] == [1, 1]
+    assert "rostra gateway -dev" in lines[:90]
+    assert sum(len(text.split()) for name, text in texts().items() if name.startswith("docs/") and name.endswith(".md")) < 195_000
+
+
+def test_the_table_of_deployments_names_each_file():
+    table = texts()["deploy/README.md"].split("\n## ")[1]
+    files = [file for pattern in ("docker/compose*", "systemd/*.service", "systemd/*.target") for file in (ROOT / "deploy").glob(pattern)]
+    assert [file.name for file in files if f"`{file.name}`" not in table] == []
