@@ -107,7 +107,9 @@ class Delays:
         ]
 
     async def slow_link(self, side):
-        self.replicas[side].link.delay_s = self.rng.choice((0.4, 1.3, 2.5))
+        """A heartbeat can wait for a report's round trip before its own way, so the latency counts three times."""
+        bound_s = 5 * (1.5 * self.ttl_s - self.beat_s) - 12
+        self.replicas[side].link.delay_s = min(self.rng.choice((0.4, 1.3, 2.5)), bound_s / 3)
         await self.pass_time(self.rng.choice((20, 130)))
         self.replicas[side].link.delay_s = 0.0
 

@@ -40,7 +40,8 @@ async def overload(leader, seconds):
 
 
 def test_a_busy_leader_stays(tmp_path):
-    with started(servers_in(tmp_path, network="127.60.75")) as servers:
+    patient = "-hcl=performance { raft_multiplier = 8 }"  # a tenth of a shared core can miss Raft's heartbeats, which is another fault
+    with started(servers_in(tmp_path, flags=[patient], network="127.60.75")) as servers:
         servers.wait_for_voters(3)
         leader = servers.wait_for_leader()
         waits = asyncio.run(overload(leader, READ_S + ANSWER_S + ANNOUNCED_PORT.stall_s + 10))

@@ -143,18 +143,19 @@ class Server:
             self.write(f"agent/{path}", body)
             self.until(lambda states=states: shows(states), f"the effect of {path}")
 
-    def uses_hints(self, *kinds):
+    def uses_hints(self, kind):
         """A ``barrier`` is reused with the hint of consensus, and a ``response`` with that of gossip."""
-        saved = partial(saved_reads_at, f"{self['gateway'].address}:9107")
-        before = {kind: saved(kind) for kind in kinds}
+        path = {"barrier": "catalog/nodes", "response": "agent/members"}[kind]
+        saved = partial(saved_reads_at, f"{self['gateway'].address}:9107", kind)
+        [before] = self.until(lambda: [saved()], "the gateway's metrics")
 
         def has_saved():
             with httpx.Client(headers={"X-Consul-Token": self.token}, **PLAIN) as client:
-                for path in ("catalog/nodes", "agent/members") * 20:
+                for _ in range(60):
                     client.get(f"http://{self.http_address}/v1/{path}")
-            return all(saved(kind) > before[kind] for kind in kinds)
+            return saved() > before
 
-        self.until(has_saved, f"the gateway reuses {kinds}")
+        self.until(has_saved, f"the gateway reuses a {kind}")
 
     def is_well(self):
         self.status_says(0)

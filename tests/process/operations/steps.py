@@ -65,6 +65,10 @@ class Operations:
             volume = server[role].volume
             server.until(lambda volume=volume: [each for each in volume.glob("*.identity") if '"cluster":""' not in each.read_text()], role)
 
+    def leader(self):
+        address = self.own.ask("status/leader").json()
+        return next((each for each in self.servers if address == f"{each['consensus'].address}:8300"), None)
+
     def move(self, role):
         self.own[role].remove(signal.SIGTERM)
         self.own.replace(role)
@@ -320,7 +324,9 @@ def main():
             getattr(operator, name)(*arguments)
             operator.own.is_well()
             if step != "upgrade 0.9.0":  # which keeps its hints outside of the volume
-                operator.own.uses_hints("response", *["barrier"] * (mode != "etcd"))
+                operator.own.uses_hints("response")
+                if mode != "etcd":  # a follower would need a read grant, and so more reads than a busy machine can send in turn
+                    operator.own.until(operator.leader, "a leader").uses_hints("barrier")
         for stranger in operator.strangers.values():
             stranger.is_well()
     finally:

@@ -104,7 +104,8 @@ class Traveller(play.Player):
             (folder := self._folder / str(number)).mkdir()
             (folder / "rostra.env").write_text("\n".join(lines) + "\n")
             (folder / "secrets").symlink_to("../secrets")
-            self._type(f"(cd {number}; set -a; . ./rostra.env; rostra validate -quiet {'-services' * (step == 'development')})")
+            validate = f"(cd {number}; set -a; . ./rostra.env; rostra validate -quiet {'-services' * (step == 'development')})"
+            self._do(Step("try", 0, validate, machines=(self._host("gateway", number),)), "")
             for role in reversed(FIVE):
                 self._start(role, number)
             if step == GROWN:
