@@ -54,4 +54,4 @@ volumes:
   dns: {}
   gateway: {}
   hints: # optional: it makes reads faster, and holds no data
-    driver_opts: {type: tmpfs, device: tmpfs, o: "uid=10001,gid=10001,mode=0700,size=1m"}
+    driver_opts: {type: tmpfs, device: tmpfs, o: "uid=10001,gid=10001,mode=0700"}

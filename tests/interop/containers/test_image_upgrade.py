@@ -66,3 +66,17 @@ def test_changing_the_image_keeps_the_cluster_and_its_data(name):
         eventually(lambda: curl(machine, "/v1/kv/a?raw", token=token) == "kept", LIMIT_S, "the key is there")
         assert curl(machine, "/v1/kv/b", "-XPUT", "-d2", token=token) == "true"
         assert curl(machine, "/v1/kv/a", "-XPUT", "-d1").startswith("Permission denied")
+
+
+@with_both_images
+def test_five_containers_keep_their_volumes_with_the_new_file_and_back():
+    old, new = (root / "deploy/docker/compose-five.yaml" for root in (release(), ROOT))
+    with machine_with(release() / "image.tar") as machine:
+        machine.podman("load", "--input", image.archive())
+        for key, file in enumerate((old, new, old)):
+            machine.compose(file, "up", "--detach")
+            eventually(lambda key=key: curl(machine, f"/v1/kv/{key}", "-XPUT") == "true", LIMIT_S, "a write succeeds")
+            assert runs_this_version(machine) == {file == new}
+            keys = curl(machine, "/v1/kv/?keys")
+            machine.compose(file, "down")
+        assert keys == '["0","1","2"]'
