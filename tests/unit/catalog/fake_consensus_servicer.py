@@ -274,7 +274,9 @@ class FakeConsensus(Partial):
         return self.servers
 
     def _hello(self) -> Any:
-        return make_hello(IDENTITY, "consensus", self.cluster_id)
+        hello = make_hello(IDENTITY, "consensus", self.cluster_id)
+        hello.process_id = "connected"
+        return hello
 
     @contextlib.asynccontextmanager
     async def _stream(self) -> AsyncIterator[asyncio.Event]:

@@ -45,7 +45,7 @@ def _keep(names: str, *, clear: str = "") -> Fields:
 FIELDS: Final[Mapping[str, Fields]] = {
     "RequestHeader": _keep("timeout_ms", clear="datacenter request_id secondary traceparent"),
     "ReadOptions": _keep("consistency wait_index wait_ms filter"),
-    "Hello": _keep("protocol_min protocol_max cluster_id role access", clear="node datacenter access_refusal"),
+    "Hello": _keep("protocol_min protocol_max cluster_id role access", clear="node datacenter access_refusal process_id"),
     # The requests of a batch are filtered one by one, so only a nested batch is cleared. A watch_id could name another client's stream.
     "WatchRequest": _keep(
         "hello subscribe unsubscribe barrier pace receipt tokens keep place prompt_barriers receipts may_wait batches packed_layout",

@@ -3,10 +3,11 @@
 from rostra.common.model.consistency import Consistency
 
 
-async def test_the_page_of_a_new_consensus_process_counts_only_after_a_round(near):
+async def test_only_the_page_of_the_connected_consensus_process_counts(near):
     reads, index = near.role.reads, near.consensus.commit()
-    for page in ("first process", "its successor"):
-        reads._read_hint = lambda page=page: (page, index)
-        assert reads.local_read_index(Consistency.DEFAULT) == 0
-        await reads.wait_until_fresh(Consistency.DEFAULT)
-        assert [reads.local_read_index(each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)] == [index, 0]
+    await reads.wait_until_fresh(Consistency.DEFAULT)
+    for owner, expected in (("its successor", 0), ("connected", index)):
+        reads._read_hint = {owner: ("page", index)}.get
+        assert [reads.local_read_index(each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)] == [expected, 0]
+    reads._stream_lost()
+    assert reads.local_read_index(Consistency.DEFAULT) == 0
