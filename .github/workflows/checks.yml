@@ -56,8 +56,8 @@ jobs:
         # Each night, this job and "pythons" run every stage of .ci/run full, and new seeds.
         stage: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "process", "interop", "browser",
-          "containers", "matrix", "chart", "package", "slow_clock", "released_all", "newest", "seeds"]'
+          && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "operations", "process", "interop",
+          "browser", "containers", "matrix", "chart", "package", "slow_clock", "released_all", "newest", "seeds"]'
           || '["static", "site", "quick", "unit", "samples", "released"]') }}
     steps:
       - uses: actions/checkout@v4
