@@ -61,6 +61,7 @@ def test_an_override_wins_alike_but_only_rostra_keeps_new_tags_through_a_restore
         both_have(client, "old")
         override = {"Node": NODE, "Address": "127.0.0.1", "SkipNodeUpdate": True, "Service": {"Service": "db", **service("theirs")}}
         client.put("/v1/catalog/register", json=override).raise_for_status()
+        client.get("/v1/snapshot").raise_for_status()  # otherwise Consul may compare before it has replayed its log, and lose the override
     with run() as client:
         both_have(client, "theirs")
         backup = client.get("/v1/snapshot").raise_for_status().content
