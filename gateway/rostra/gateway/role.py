@@ -6,7 +6,7 @@ import asyncio
 import logging
 import socket
 import ssl
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from rostra.common.listening import OWN_PORTS, Ports
 from rostra.common.rpc.rates import Rates
@@ -36,8 +36,9 @@ class GatewayRole:
         tls: ssl.SSLContext | None = None,
         rates: Rates | None = None,
         ports: Ports = OWN_PORTS,
+        on_wait: Callable[[float], None] | None = None,
     ) -> None:
-        """With ``tls``, HTTPS is served too if ``settings`` has a port for it."""
+        """With ``tls``, HTTPS is served too if ``settings`` has a port for it. ``on_wait``: as in ``Listener``."""
         traffic = Traffic()
         self.table, self._reads = build_table(backends, settings, traffic)
         guard = Guard(
@@ -51,7 +52,7 @@ class GatewayRole:
         self.door = Door(
             self.table, self._reads, backends.keys, settings, guard, rates, backends.near, traffic, read_hint=backends.read_hint
         )
-        self._sockets = Sockets(self.door, settings, tls, ports)
+        self._sockets = Sockets(self.door, settings, tls, ports, on_wait)
         self._started = False
         self._is_draining = False
 

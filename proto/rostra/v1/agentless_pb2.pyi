@@ -35,7 +35,7 @@ class ReportReplicaRequest(_message.Message):
     keeps_pace: _builtins.bool
     """The replica reports every second if the leader expects that. False in its last report."""
     delay_ms: _builtins.int
-    """How long the oldest heartbeat or change has waited at the replica."""
+    """How long the oldest heartbeat or change has waited at the replica, plus the wait of new HTTP connections."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Deadline, trace."""

@@ -10,6 +10,7 @@ import contextlib
 import select
 import socket
 import ssl
+import struct
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -29,6 +30,8 @@ TLS_SHUTDOWN_S: Final = 365 * 86400.0
 """Disables the event loop's limit of 30 s for closing a TLS connection, which would truncate a response that the client is still reading.
 Each protocol disconnects a closing connection that makes no progress."""
 _WITH_TLS: Final = {"http": "https", "dns": "dns_tls"}
+_TCP_INFO: Final = struct.Struct("=52xI")
+"""``tcpi_last_data_recv`` of Linux: milliseconds since a connection received its last bytes."""
 
 _REFUSED: Final = Counter(
     "rostra_connections_refused", "Connections refused to reserve file descriptors for the Raft log and for peers", ["door"]
@@ -42,7 +45,7 @@ def as_streams(serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Any
 
 class Listener:
     """Serves a bound socket until ``close``. ``door`` names the port. A refused connection gets ``refusal``, unless it expects
-    TLS, and is closed."""
+    TLS, and is closed. While more connections wait than one turn accepts, ``on_wait`` is told for how many seconds they have waited."""
 
     def __init__(
         self,
@@ -53,6 +56,7 @@ class Listener:
         refusal: bytes = b"",
         tls: ssl.SSLContext | None = None,
         handshake_timeout_s: float | None = None,
+        on_wait: Callable[[float], None] | None = None,
     ) -> None:
         self._budget = budget_of(door if tls is None else _WITH_TLS[door])
         self._listener = listener
@@ -60,6 +64,7 @@ class Listener:
         self._refusal = refusal if tls is None else b""
         self._tls = tls
         self._handshake_timeout_s = handshake_timeout_s if tls is not None else None
+        self._on_wait = on_wait
         self._refused = _REFUSED.labels(door)
         self._beginning: dict[asyncio.Task[None], socket.socket | None] = {}
         """Connections that the protocol does not have yet, each with its socket until the event loop takes that."""
@@ -94,7 +99,7 @@ class Listener:
             self._loop.add_reader(self._listener.fileno(), self._accept)
 
     def _accept(self) -> None:
-        for _ in range(AT_ONCE):
+        for count in range(1, AT_ONCE + 1):
             try:
                 connection, _ = self._listener.accept()
             except (BlockingIOError, ConnectionAbortedError):
@@ -103,6 +108,8 @@ class Listener:
                 self._loop.remove_reader(self._listener.fileno())
                 self._loop.call_later(PAUSE_S, self._listen)
                 return
+            if count == AT_ONCE and self._on_wait is not None:
+                self._on_wait(_waited_s(connection))
             if (admitted := self._budget.admit(connection)) is None:
                 self._refuse(connection)
             else:
@@ -131,6 +138,15 @@ class Listener:
             connection.send(self._refusal)
             connection.recv(65536)  # unread bytes would turn the close into a reset
         self._refused.inc()
+
+
+def _waited_s(connection: socket.socket) -> float:
+    """How long the request of a new connection has waited. 0 unless it is TCP on Linux."""
+    try:
+        (waited_ms,) = _TCP_INFO.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size))
+    except (OSError, AttributeError, struct.error):
+        return 0.0
+    return float(waited_ms / 1000)
 
 
 def has_unread_bytes(transport: asyncio.BaseTransport) -> bool:

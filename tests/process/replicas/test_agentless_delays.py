@@ -118,12 +118,13 @@ def gateway_at(owned, tmp_path, address, *flags):
     return gateway
 
 
-@pytest.mark.parametrize(("layout", "count"), [(durable_agent, 480), (six_processes, 60)])
-def test_a_paused_replica(owned, tmp_path, layout, count):
+@pytest.mark.parametrize(("layout", "count", "seconds"), [(durable_agent, 480, 8), (six_processes, 60, 11)])
+def test_a_paused_replica(owned, tmp_path, layout, count, seconds):
+    """The instances last 12 s, which must also suffice to read the backlog."""
     (server := owned(layout(tmp_path / "server", SHORT_SESSIONS))).start()
     (replica := owned(Replica(tmp_path / "replica", [server]))).start()
     with applications(replica.api, count):
-        pause(replica.only, 11)
+        pause(replica.only, seconds)
 
 
 @pytest.mark.interop
@@ -157,6 +158,25 @@ def test_a_starved_leader(owned, tmp_path):
         for _ in range(100):
             pause(server.only, 0.194)
             time.sleep(0.006)
+
+
+def test_a_starved_replica_reports_how_long_connections_wait_at_its_port(owned, tmp_path):
+    (server := owned(durable_agent(tmp_path / "server", SHORT_SESSIONS))).start()
+    (replica := owned(Replica(tmp_path / "replica", [server]))).start()
+
+    def reported_delay_s():
+        late = re.search(r"([\d.]+) s late", server.api.get("/v1/console/status").text)
+        return float(late[1]) if late else 0.0
+
+    with applications(replica.api, 480):
+        for _ in range(150):
+            replica.only.send(signal.SIGSTOP)
+            delay_s = reported_delay_s()
+            pause(replica.only, 0.15)
+            if delay_s > 5:
+                break
+            time.sleep(0.005)
+        assert delay_s > 5
 
 
 def test_a_slow_link(owned, tmp_path):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -25,9 +26,16 @@ REFUSAL: Final = (
 
 
 class Sockets:
-    """``start`` binds the sockets. ``stop`` closes them and the door."""
+    """``start`` binds the sockets. ``stop`` closes them and the door. ``on_wait``: as in ``Listener``."""
 
-    def __init__(self, door: Door, settings: GatewaySettings, tls: ssl.SSLContext | None = None, ports: Ports = OWN_PORTS) -> None:
+    def __init__(
+        self,
+        door: Door,
+        settings: GatewaySettings,
+        tls: ssl.SSLContext | None = None,
+        ports: Ports = OWN_PORTS,
+        on_wait: Callable[[float], None] | None = None,
+    ) -> None:
         self.addresses: list[str] = []
         """``HOST:PORT`` or ``unix://PATH`` of each open HTTP socket."""
         self.secure_addresses: list[str] = []
@@ -36,6 +44,7 @@ class Sockets:
         self._settings = settings
         self._tls = tls
         self._ports = ports
+        self._on_wait = on_wait
         self._servers: list[Listener] = []
         self._paths: list[str] = []
 
@@ -79,7 +88,9 @@ class Sockets:
 
     def _serve(self, listener: socket.socket, tls: ssl.SSLContext | None) -> None:
         connect, limit_s = partial(HttpProtocol, self._door), self._door.limits.tls_handshake_timeout_s
-        self._servers.append(Listener("http", listener, connect, refusal=REFUSAL, tls=tls, handshake_timeout_s=limit_s))
+        self._servers.append(
+            Listener("http", listener, connect, refusal=REFUSAL, tls=tls, handshake_timeout_s=limit_s, on_wait=self._on_wait)
+        )
 
     async def stop(self, *, has_successor: bool = False) -> None:
         """Accepts no more connections, and closes the open ones after their answers. ``has_successor``: as in ``Door.stop``."""

@@ -142,7 +142,8 @@ def build_http(
     )
     https = wiring.certificates.https
     tls = server_context(https, protocols=("http/1.1",), ask_clients=https.settings.verify_incoming) if https is not None else None
-    role = GatewayRole(backends, gateway_settings(settings, identity), tls, process.rates, process.ports("gateway"))
+    on_wait = colocated.replica.outbox.note_wait if colocated.replica else None
+    role = GatewayRole(backends, gateway_settings(settings, identity), tls, process.rates, process.ports("gateway"), on_wait)
     process.reloader.register(
         lambda new: (http_limits(new), new.http.web_origins, new.console.read_only),
         apply=lambda new: role.reload(*new[:2], read_only=new[2]),

@@ -105,6 +105,7 @@ class HeartbeatOutbox:
         self._single = _Queue()
         self._deadlines: Deadlines[_Waiter] = Deadlines(self._give_up)
         self._calling: set[_Key] = set()
+        self._port_wait_s = 0.0
         self.report_error: RostraError | None = None
         self.wants_report = self._reported.changed
         _UNDELIVERED.set_function(lambda: len(self._reported.kept) + len(self._single.kept))
@@ -126,6 +127,10 @@ class HeartbeatOutbox:
         if isinstance(result, RostraError):
             raise result.with_traceback(None)
         return result
+
+    def note_wait(self, wait_s: float) -> None:
+        """Adds to the delay in the next report: requests have waited this long before this process could read them."""
+        self._port_wait_s = max(self._port_wait_s, wait_s)
 
     async def report(self, request: ReportReplicaRequest) -> None:
         """Sends the report with the oldest heartbeats. If the leader cannot be reached, they stay for the next one."""
@@ -175,7 +180,8 @@ class HeartbeatOutbox:
             if (size := size + kept.size - ENTRY_BYTES) > REPORT_BYTES:
                 break
         oldest = min((*(kept.waits_since for kept in sent.values()), next(iter(self.client.changes.values()), now)))
-        request.delay_ms = int((now - oldest) * 1000)
+        request.delay_ms = int((self._port_wait_s + now - oldest) * 1000)
+        self._port_wait_s = 0.0
         return sent
 
     async def _send_single(self, key: _Key, kept: _Kept) -> None:

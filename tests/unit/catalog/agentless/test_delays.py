@@ -232,6 +232,19 @@ async def test_the_wait_for_a_registration_does_not_use_up_its_first_ttl():
 
 
 @in_virtual_time
+async def test_a_backlog_at_the_port_slows_the_clock_only_while_it_lasts():
+    async with leading() as world:
+        await register(world, "a")
+        for _ in range(60):
+            world.replica.reports.outbox.note_wait(3.0)
+            world.replica.reports.outbox.note_wait(0.0)  # another listener
+            await asyncio.sleep(0.5)
+        assert world.statuses() == ["passing"]
+        await asyncio.sleep(12)
+        assert world.statuses() == ["critical"]
+
+
+@in_virtual_time
 async def test_a_killed_replica_delays_the_end_of_a_virtual_session_by_15_s():
     async with leading() as world:
         await register(world, "a")
