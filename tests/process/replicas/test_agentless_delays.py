@@ -3,6 +3,7 @@
 import asyncio
 import re
 import signal
+import socket
 import threading
 import time
 from contextlib import contextmanager, suppress
@@ -66,18 +67,19 @@ def applications(api, count=60, token=""):
     paths = []
 
     async def send(path):
-        reader, writer = await asyncio.open_connection(*api.address.split(":"))
-        try:
-            writer.write(f"PUT {path} HTTP/1.1\r\nHost: localhost\r\nX-Consul-Token: {token}\r\nContent-Length: 0\r\n\r\n".encode())
-            await reader.readline()
-        finally:
-            writer.close()
+        loop, (host, port) = asyncio.get_running_loop(), api.address.split(":")
+        request = f"PUT {path} HTTP/1.1\r\nHost: localhost\r\nX-Consul-Token: {token}\r\nContent-Length: 0\r\n\r\n"
+        with socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
+            connection.connect_ex((host, int(port)))  # unless the backlog is full, the request leaves in this turn
+            await loop.sock_sendall(connection, request.encode())
+            await loop.sock_recv(connection, 4096)
 
     async def keep_sending():
         began = time.monotonic()
         async with asyncio.TaskGroup() as group:
             for turn in range(10**9):
-                await asyncio.sleep(began + turn * BEAT_S / (count + 1) - time.monotonic())
+                if (early_s := began + turn * BEAT_S / (count + 1) - time.monotonic()) > 0:  # a late sender catches up at once
+                    await asyncio.sleep(early_s)
                 if turn % (count + 1) < len(paths):
                     group.create_task(send(paths[turn % (count + 1)]))
 
