@@ -173,6 +173,11 @@ class Machine:
         return self.run("podman", *words)
 
     def compose(self, file: Path, *words: str | Path) -> str:
+        """Podman 4.3 can deadlock if it creates containers with common volumes concurrently (its issue 20313). ``--parallel`` does not
+        prevent that, so they are created one by one."""
+        if self.program == "podman" and words == ("up", "--detach"):
+            for service in self.compose(file, "config", "--services").split():
+                self.compose(file, "create", service)
         return self.run(COMPOSE, "--file", file, *words)
 
     def busybox(self) -> str:

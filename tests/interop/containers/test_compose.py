@@ -147,6 +147,7 @@ def test_compose_builds_the_image_once() -> None:
         with_wheels = f"FROM {image.base_name()}\nCOPY . /mnt\nCOPY pip.conf /etc\n".encode()
         machine.run("podman", "build", "--file=-", f"--tag=docker.io/library/{image.base_name()}", image.wheels(), stdin=with_wheels)
         file = context / "deploy/docker/compose.yaml"
-        output = machine.run("sh", "-c", '"$@" 2>&1', "sh", COMPOSE, "--file", file, "up", "--build", "--no-start", limit_s=600)
+        build = ("up", "--build", "--no-start", "server-1", "client")  # these have no common volumes: see Machine.compose
+        output = machine.run("sh", "-c", '"$@" 2>&1', "sh", COMPOSE, "--file", file, *build, limit_s=600)
         assert output.count("ENTRYPOINT") == 1, output
         up(machine, file)
