@@ -140,7 +140,8 @@ async def live_node(layout, monkeypatch):
     for name, value in {"hints.RETRY_S": 0.01, "hints.HANDSHAKE_S": 30.0, "port_budgets.BUDGETS": {}, "rpc.doors.STOP_GRACE_S": 0}.items():
         monkeypatch.setattr(f"rostra.common.{name}", value)
     async with AsyncExitStack() as stack:
-        directory = Path(stack.enter_context(TemporaryDirectory(dir="/tmp")))  # short enough for sockets
+        # /tmp is short enough for sockets. A stopped role does not wait for its disk threads, which may still write a file.
+        directory = Path(stack.enter_context(TemporaryDirectory(dir="/tmp", ignore_cleanup_errors=True)))
         settings = f"""
             acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" agent = "{ROOT}" }} }}
             ports {{ server = {free_port()} serf_lan = {free_port()} http = {free_port()} serf_wan = -1 dns = -1 grpc = -1 }}
