@@ -120,7 +120,7 @@ def gateway_at(owned, tmp_path, address, *flags):
     return gateway
 
 
-@pytest.mark.parametrize(("layout", "count", "seconds"), [(durable_agent, 480, 8), (six_processes, 60, 11)])
+@pytest.mark.parametrize(("layout", "count", "seconds"), [(durable_agent, 480, 11), (six_processes, 60, 11)])
 def test_a_paused_replica(owned, tmp_path, layout, count, seconds):
     """The instances last 12 s, which must also suffice to read the backlog."""
     (server := owned(layout(tmp_path / "server", SHORT_SESSIONS))).start()
