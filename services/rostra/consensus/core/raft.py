@@ -427,6 +427,16 @@ class Core:
             case _:
                 assert_never(action)
 
+    def is_removal_undecided(self, member: PeerId, now: float) -> bool:
+        """Whether the quorum without ``member`` depends on voters whose first acknowledgement to this leader is not overdue yet."""
+        if self.role is not Role.LEADER or member not in self.configuration.voters:
+            return False
+        others = [voter for voter in self.configuration.voters if voter != member]
+        missing = [self._progress[voter] for voter in others if not self._is_responding(voter, now)]
+        expected = sum(not each.match_index and now - each.contact_at <= self.timing.heartbeat_timeout_s for each in missing)
+        responding = len(others) - len(missing)
+        return responding <= len(others) // 2 < responding + expected
+
     def _is_responding(self, member: PeerId, now: float) -> bool:
         if member == self.id:
             return True

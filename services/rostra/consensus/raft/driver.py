@@ -507,6 +507,9 @@ class Consensus:
 
     async def change_membership(self, action: ChangeAction, member: Member, *, only_at_index: int = 0, timeout_s: float = HOLD_S) -> int:
         """Makes one single-server change, and returns its index when it is committed. Raises ``UnknownOutcome`` after ``timeout_s``."""
+        until = self._clock() + timeout_s / 2  # the caller must still get the reason for a refusal
+        while action is ChangeAction.REMOVE and self.core.is_removal_undecided(member.id, self._clock()) and self._clock() < until:
+            await self._leadership.wait_for_change(self.core.timing.heartbeat_interval_s)
         if self.core.role is Role.LEADER and not self.core.term_confirmed:
             await self.read_index(ReadMode.QUORUM, timeout_s=timeout_s)  # a new leader answers once an entry of its term is committed
         index = self.core.change_membership(action, member, self._clock(), only_at_index=only_at_index)

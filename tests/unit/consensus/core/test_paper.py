@@ -667,10 +667,27 @@ def test_a_removal_must_leave_a_quorum_that_responds(is_silent) -> None:
     else:
         leader.core.unreachable(lost)
     for name in ("n1", "n2"):
+        assert not leader.core.is_removal_undecided(cluster[name].id, cluster.now)
         with pytest.raises(Conflict, match="would lose the quorum"):
             change(leader, ChangeAction.REMOVE, Member(cluster[name].id, Suffrage.VOTER))
     change(leader, ChangeAction.REMOVE, Member(lost, Suffrage.VOTER))
     assert lost not in leader.core.configuration.voters
+
+
+@pytest.mark.parametrize(("size", "late", "undecided"), [(3, ["n3"], ["n1", "n2"]), (5, ["n5"], []), (5, ["n4", "n5"], ["n1", "n2", "n3"])])
+def test_a_removal_is_undecided_only_while_its_quorum_needs_a_first_acknowledgement(size, late, undecided) -> None:
+    cluster = Cluster(size)
+    for name in late:
+        cluster[name].disk = False
+    core = cluster.elect("n1").core
+
+    def undecided_at(now):
+        return sorted(each.node_id for each in core.configuration.voters if core.is_removal_undecided(each, now))
+
+    assert undecided_at(cluster.now) == undecided
+    for name in late:
+        core.progress[cluster[name].id].contact_at -= 60
+    assert undecided_at(cluster.now) == []
 
 
 def test_4_2_2_a_removed_server_learns_of_it_and_does_not_stand() -> None:

@@ -17,7 +17,7 @@ from rostra.consensus.raft.membership import RaftMembership
 from rostra.consensus.service.attachment import Attachment, Entries, Restore
 from rostra.consensus.service.proposals import Outcome
 from rostra.consensus.storage.disk_store import DiskStore
-from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, UnknownOutcome
+from rostra.errors import BadRequest, Busy, Conflict, NoLeader, NotLeader, UnknownOutcome
 from rostra.v1.consensus_pb2 import GetConfigurationRequest
 from tests.support.waiting import until
 
@@ -148,6 +148,22 @@ async def test_a_new_leader_removes_the_former_one_at_its_first_attempt(tmp_path
         await target.change_membership(ChangeAction.REMOVE, Member(former.core.id, Suffrage.VOTER))
         assert former.core.id not in target.core.configuration.voters
         await handing_over
+
+
+async def test_a_removal_waits_for_a_voter_that_has_not_answered_the_new_leader_yet(tmp_path: Path) -> None:
+    async with cluster(tmp_path) as (network, servers):
+        former = await leader_of(network)
+        target, late = (server for server in servers if server is not former)
+        network.cut = {late.core.id}
+        await former.transfer_leadership(target.core.id)
+        await target.read_index(ReadMode.QUORUM)
+        target.core.progress[late.core.id].contact_at += 600  # never overdue, like a voter that answers but stores nothing
+        member = Member(former.core.id, Suffrage.VOTER)
+        with pytest.raises(Conflict, match="would lose the quorum"):
+            await target.change_membership(ChangeAction.REMOVE, member, timeout_s=0.01)
+        network.cut = set()
+        await target.change_membership(ChangeAction.REMOVE, member, timeout_s=60.0)
+        assert former.core.id not in target.core.configuration.voters
 
 
 async def test_a_leader_whose_disk_is_full_hands_over_and_follows_again_when_there_is_room(
