@@ -145,6 +145,28 @@ def test_the_readme_starts_soon_and_the_manual_stays_short():
     assert sum(len(text.split()) for name, text in texts().items() if name.startswith("docs/") and name.endswith(".md")) < 195_000
 
 
+def operator_pages():
+    """The prose of the guides and references, without line breaks and without the section "Tested platforms"."""
+    ignored = re.compile(r"<!--.*?-->|\n## Tested platforms\n.*?(?=\n## |\Z)", re.DOTALL)
+    return {
+        name: " ".join(ignored.sub("", text).split())
+        for name, text in texts().items()
+        if name.startswith(("README", "deploy/", "docs/tutorial", "docs/guides/", "docs/reference/")) and name.endswith(".md")
+    }
+
+
+def test_limits_of_testing_stand_only_under_tested_platforms():
+    remark = re.compile(r"untested|(?:not|never) (?:been )?tested|tested (?:once|only|against)|the tests use \w+, not", re.IGNORECASE)
+    assert {name: found for name, text in operator_pages().items() if (found := remark.findall(text))} == {}
+
+
+@pytest.mark.parametrize("offer", ["Alpine", "Grafana", "Keycloak", "networkPolicy", "rootless", "Spring Cloud", "grpc-xds"])
+def test_a_page_with_an_untested_offer_links_to_tested_platforms(offer):
+    pages = {name: text for name, text in operator_pages().items() if offer.lower() in text.lower()}
+    assert pages
+    assert [name for name, text in pages.items() if "#tested-platforms)" not in text] == []
+
+
 def test_the_table_of_deployments_names_each_file():
     table = texts()["deploy/README.md"].split("\n## ")[1]
     files = [file for pattern in ("docker/compose*", "systemd/*.service", "systemd/*.target") for file in (ROOT / "deploy").glob(pattern)]
