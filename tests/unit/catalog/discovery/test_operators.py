@@ -22,9 +22,9 @@ async def test_the_servers_are_told_as_consensus_has_them(world: World) -> None:
         RaftMember("id-a", "store", "a", ADDRESS, voter=True),
         RaftMember("id-b", "store", "b", ADDRESS, voter=True, match_index=7, last_contact_ms=1),
     ]
-    assert servers.asked[-1] == "leader"
+    assert servers.asked.count("leader") == 1  # the role's own tasks add "any" at any time
     await world.client.get_servers(from_leader=False)
-    assert servers.asked[-1] == "any"
+    assert servers.asked.count("leader") == 1
 
 
 async def test_operators_remove_a_server_and_hand_over(world: World) -> None:
