@@ -23,8 +23,9 @@ async def test_the_servers_are_told_as_consensus_has_them(world: World) -> None:
         RaftMember("id-b", "store", "b", ADDRESS, voter=True, match_index=7, last_contact_ms=1),
     ]
     assert servers.asked.count("leader") == 1  # the role's own tasks add "any" at any time
+    servers.asked.clear()
     await world.client.get_servers(from_leader=False)
-    assert servers.asked.count("leader") == 1
+    assert set(servers.asked) == {"any"}
 
 
 async def test_operators_remove_a_server_and_hand_over(world: World) -> None:
