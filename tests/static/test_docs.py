@@ -142,7 +142,8 @@ def test_the_readme_starts_soon_and_the_manual_stays_short():
     lines = texts()["README.md"].splitlines()
     assert [sum(command in line for line in lines[:40]) for command in ("rostra agent -dev", "pytest")] == [1, 1]
     assert "rostra gateway -dev" in lines[:90]
-    assert sum(len(text.split()) for name, text in texts().items() if name.startswith("docs/") and name.endswith(".md")) < 195_000
+    guides = ("docs/README.md", "docs/tutorial", "docs/guides/")
+    assert sum(len(text.split()) for name, text in texts().items() if name.startswith(guides)) < 52_000
 
 
 def operator_pages():
