@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import random
 import socket
+import time
 from ipaddress import ip_address, ip_network
 from typing import Any, Final, TypeAlias
 
@@ -23,6 +24,7 @@ import dns.name
 import dns.rcode
 import dns.rdatatype
 import dns.rrset
+from dns.rdtypes.IN.SRV import SRV
 
 from rostra.common.model.addresses import host_port
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError
@@ -38,6 +40,14 @@ _PAYLOAD: Final = 1232
 _MAX_CLIENTS: Final = 4096
 _NO_EDNS: Final = (dns.rcode.FORMERR, dns.rcode.NOTIMP, dns.rcode.BADVERS)
 _WITHOUT_EDNS_S: Final = 300.0
+_COMPRESSIBLE: Final = {
+    dns.rdatatype.CNAME: (0, ("target",)),
+    dns.rdatatype.NS: (0, ("target",)),
+    dns.rdatatype.PTR: (0, ("target",)),
+    dns.rdatatype.MX: (2, ("exchange",)),
+    dns.rdatatype.SOA: (0, ("mname", "rname")),
+}
+"""The offset and the fields of the names in a record's data. Newer types must not be compressed (RFC 3597 section 4)."""
 
 Server: TypeAlias = tuple[str, int]
 
@@ -97,16 +107,18 @@ class Recursor:
         end = clock() + self._settings.recursor_timeout_s
         plain = _query(outside, size=0)
         backend = dns.asyncbackend.get_default_backend()
-        async with await backend.make_socket(dns.inet.af_for_address(server[0]), socket.SOCK_DGRAM) as udp:  # type: ignore[no-untyped-call]
+        family = dns.inet.af_for_address(server[0])
+        # Only a connected socket learns that the port is closed.
+        async with await backend.make_socket(family, socket.SOCK_DGRAM, destination=server) as udp:  # type: ignore[no-untyped-call]
             tries_edns = self._tries_edns(server, outside, clock())
             if tries_edns:
                 query = _query(outside, size=min(outside.size, _PAYLOAD))
                 query.id = plain.id  # a late response to this query is then valid for the plain one too
                 with contextlib.suppress(dns.exception.Timeout):
-                    response = await _exchange(query, server, (end - clock()) / 2, udp)
+                    response = await _exchange(query, (end - clock()) / 2, udp)
                     if response.rcode() not in _NO_EDNS:
                         return query, response
-            response = await _exchange(plain, server, end - clock(), udp)
+            response = await _exchange(plain, end - clock(), udp)
         if tries_edns and response.edns < 0:
             self._without_edns[server] = clock() + _WITHOUT_EDNS_S
         return plain, response
@@ -138,16 +150,17 @@ def _query(outside: OutsideName, *, size: int) -> dns.message.Message:
     return query
 
 
-async def _exchange(query: dns.message.Message, server: Server, timeout_s: float, udp: Any) -> dns.message.Message:
+async def _exchange(query: dns.message.Message, timeout_s: float, udp: Any) -> dns.message.Message:
     """Sends a query and returns the response, also if it is truncated. Ignores datagrams that are not the response. Raises ``Timeout``."""
-    host, port = server
+    response: dns.message.Message
+    await dns.asyncquery.send_udp(udp, query, destination=None)
     try:
-        return await dns.asyncquery.udp(
-            query, host, timeout_s, port, ignore_unexpected=True, ignore_errors=True, raise_on_truncation=True, sock=udp
+        response, *_ = await dns.asyncquery.receive_udp(
+            udp, expiration=time.time() + timeout_s, ignore_errors=True, raise_on_truncation=True, query=query
         )
     except dns.message.Truncated as cut:
-        response: dns.message.Message = cut.message()  # type: ignore[no-untyped-call]
-        return response
+        response = cut.message()  # type: ignore[no-untyped-call]
+    return response
 
 
 def _failed(outside: OutsideName, text: str) -> Answer:
@@ -174,8 +187,14 @@ def _records(section: list[dns.rrset.RRset]) -> tuple[Record, ...]:
 def _rrset_records(rrset: dns.rrset.RRset) -> list[Record]:
     owner = pack_name(tuple(rrset.name.labels[:-1]))
     head = rrset.rdtype.to_bytes(2, "big") + rrset.rdclass.to_bytes(2, "big") + rrset.ttl.to_bytes(4, "big")
-    bodies = (rdata.to_wire() or b"" for rdata in rrset)
-    return [Record(owner, head + len(rdata).to_bytes(2, "big") + rdata) for rdata in bodies]
+    offset, fields = _COMPRESSIBLE.get(rrset.rdtype, (0, ()))
+    records = []
+    for rdata in rrset:
+        data = rdata.to_wire() or b""
+        target = rdata.target.to_wire() if isinstance(rdata, SRV) else b""
+        names = tuple(getattr(rdata, field).to_wire() for field in fields)
+        records.append(Record(owner, head + len(data).to_bytes(2, "big") + data, target or b"", names, offset))
+    return records
 
 
 def parse_server(text: str) -> Server:

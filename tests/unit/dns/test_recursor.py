@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Awaitable, Callable
 
+import dns.asyncquery
 import dns.flags
 import dns.message
 import dns.rcode
@@ -17,8 +18,8 @@ from rostra.dns.core.settings import DnsSettings
 from rostra.dns.recursion import make_recursion
 from rostra.errors import ConfigError
 
-from .conftest import Running
-from .exchanges import ask
+from .conftest import HOST, Running
+from .exchanges import LIMIT_S, ask
 from .support import Catalog, lines, make_instance
 from .upstream import resolver
 
@@ -123,3 +124,52 @@ def test_recursion_is_for_private_networks_only_by_default() -> None:
 def test_a_recursor_that_is_no_address_is_refused_by_name(server: str) -> None:
     with pytest.raises(ConfigError, match="recursors"):
         make_recursion(DnsSettings(recursors=(server,)), source=None)
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "0:0::0001"])
+async def test_a_closed_port_costs_no_timeout(start, host):
+    try:
+        async with resolver(host=host):
+            pass
+    except OSError:
+        pytest.skip("this machine has no IPv6")
+    async with resolver(host=host) as alive:
+        async with resolver(host=host) as stopped:
+            recursors = tuple(f"[{host}]:{each.address.rpartition(':')[2]}" for each in (stopped, alive))
+        running = await start(Catalog(), recursors=recursors, recursor_timeout_s=10 * LIMIT_S)
+        assert lines((await ask(running, "www.example.org")).answer) == ["www.example.org. A 192.0.2.7"]
+    assert (await ask(running, "www.example.org")).rcode() == dns.rcode.SERVFAIL
+
+
+HOSTS = [f"h{number}.a-long-name-of-a-content-delivery-network.in-a-long-region.example.net." for number in range(40)]
+CHAIN = [(owner, "CNAME", target) for owner, target in zip(["www.example.org.", *HOSTS], HOSTS, strict=False)]
+FORWARDED = {
+    "CNAME": [*CHAIN[:8], (HOSTS[7], "A", "192.0.2.7")],
+    "MX": [("www.example.org.", "MX", *(f"10 {host}" for host in HOSTS[:8]), "0 .")],
+    "NS": [("www.example.org.", "NS", *HOSTS[:8])],
+    "PTR": [("www.example.org.", "PTR", *HOSTS[:8])],
+    "SOA": [("example.org.", "SOA", f"{HOSTS[0]} {HOSTS[1]} 1 2 3 4 5")],
+    "SRV": [("www.example.org.", "SRV", f"1 1 80 {HOSTS[0]}"), (HOSTS[0], "A", "192.0.2.7")],
+}
+
+
+async def forwarded(start, records):
+    """Returns the recursor, and the response to a client without EDNS."""
+    async with resolver() as upstream:
+        upstream.records = [dns.rrset.from_text(owner, 60, "IN", *rest) for owner, *rest in records]
+        running = await start(Catalog(), recursors=(upstream.address,))
+        return upstream, await dns.asyncquery.udp(dns.message.make_query("www.example.org", "A"), HOST, LIMIT_S, running.port)
+
+
+@pytest.mark.parametrize("rrtype", FORWARDED)
+async def test_a_forwarded_response_does_not_grow(start, rrtype):
+    upstream, response = await forwarded(start, FORWARDED[rrtype])
+    assert response.answer == upstream.records
+    assert len(response.wire) <= len(upstream.sent)
+
+
+async def test_a_forwarded_response_that_does_not_fit_is_cut_between_records(start):
+    upstream, response = await forwarded(start, CHAIN)
+    assert response.flags & dns.flags.TC
+    assert 490 < len(response.wire) <= 512
+    assert response.answer == upstream.records[: len(response.answer)]

@@ -21,6 +21,9 @@ class Resolver(asyncio.DatagramProtocol):
         self.asked = 0
         self.dead = dead
         self.address = ""
+        self.records: list[dns.rrset.RRset] = []
+        """If set, the answer to every query."""
+        self.sent = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport
@@ -33,16 +36,19 @@ class Resolver(asyncio.DatagramProtocol):
         response = dns.message.make_response(dns.message.from_wire(data))
         response.flags |= dns.flags.RA
         name = response.question[0].name
-        if name.to_text() == "www.example.org.":
+        if self.records:
+            response.answer = self.records
+        elif name.to_text() == "www.example.org.":
             response.answer = [dns.rrset.from_text(name, 60, "IN", "A", "192.0.2.7")]
         else:
             response.set_rcode(dns.rcode.NXDOMAIN)
-        self._transport.sendto(response.to_wire(), client)
+        self.sent = response.to_wire(max_size=65535)
+        self._transport.sendto(self.sent, client)
 
 
 @asynccontextmanager
-async def resolver(*, dead: bool = False) -> AsyncIterator[Resolver]:
+async def resolver(*, dead: bool = False, host: str = HOST) -> AsyncIterator[Resolver]:
     loop = asyncio.get_running_loop()
-    transport, protocol = await loop.create_datagram_endpoint(lambda: Resolver(dead=dead), local_addr=(HOST, 0))
+    transport, protocol = await loop.create_datagram_endpoint(lambda: Resolver(dead=dead), local_addr=(host, 0))
     yield protocol
     transport.close()

@@ -66,6 +66,10 @@ Outcome: TypeAlias = bytes | MissingView | MissingQuery | OutsideName | OtherDat
 """The response, or what has to happen first: read views, execute a prepared query, ask a recursor, or ask another datacenter. None: the
 message is dropped, because it deserves no response."""
 
+_Key: TypeAlias = bytes | tuple[bytes, bool, bool, bool]
+"""A message without its ID. Unless it is a plain UDP query, a tuple adds what else decides the response: TCP, recursion and an outage.
+A client could imitate a suffix, because the cache is read before the message is parsed."""
+
 
 class _CachedAnswer:
     """The cached responses to one question, without their ID. ``size`` is the most memory that they can take, in bytes."""
@@ -113,17 +117,17 @@ class _AnswerCache:
 
     def __init__(self, max_bytes: int) -> None:
         self._half = max_bytes // 2
-        self._young: dict[bytes, _CachedAnswer] = {}
-        self._old: dict[bytes, _CachedAnswer] = {}
+        self._young: dict[_Key, _CachedAnswer] = {}
+        self._old: dict[_Key, _CachedAnswer] = {}
         self._size = 0
 
-    def get(self, key: bytes) -> _CachedAnswer | None:
+    def get(self, key: _Key) -> _CachedAnswer | None:
         found = self._young.get(key)
         if found is None and (found := self._old.get(key)) is not None:
             self.put(key, found)
         return found
 
-    def put(self, key: bytes, finished: _CachedAnswer) -> None:
+    def put(self, key: _Key, finished: _CachedAnswer) -> None:
         held = self._young.get(key)
         self._size += finished.size - (held.size if held else 0)
         self._young[key] = finished
@@ -180,7 +184,7 @@ class Core:
         together with others. ``cut_off``: no leader is known, so the answer may be old. ``after`` is the last outcome for this message.
         """
         is_plain = transport is Transport.UDP and not recursion and not cut_off
-        key = message[2:] if is_plain else message[2:] + _variant(transport, recursion, cut_off)
+        key = message[2:] if is_plain else (message[2:], transport is Transport.TCP, recursion, cut_off)
         finished = self._cache.get(key)
         try:
             if finished is not None and ((epoch and finished.epoch == epoch) or finished.is_current(get_view)):
@@ -219,7 +223,7 @@ class Core:
         if answer.outside is not None and recursion and request.recursion_desired:
             return OutsideName(request, answer.outside, answer, allowed_size(request, transport, settings))
         response, reordering = fit(request, answer, transport, settings, self._source, recursion)
-        if answer.is_cacheable and not datacenter and len(key) <= _MAX_KEY:
+        if answer.is_cacheable and not datacenter and len(message) <= _MAX_KEY:
             has_orders = len(answer.choices.records) > 1
             compose = (reordering or partial(self._compose, request, answer, transport, recursion)) if has_orders else None
             self._cache.put(key, _CachedAnswer(tuple(views.dependencies), response[2:], compose, epoch))
@@ -280,9 +284,3 @@ def _stale(answer: Answer) -> ExtendedError:
     error."""
     code = ErrorCode.STALE_NXDOMAIN if answer.rcode is Rcode.NXDOMAIN else ErrorCode.STALE_ANSWER
     return ExtendedError(code, f"{answer.error.text}; no leader is known" if answer.error else "no leader is known")
-
-
-def _variant(transport: Transport, recursion: bool, cut_off: bool) -> bytes:
-    """Returns a suffix of the cache key that separates different responses to the same bytes. It cannot collide with another question,
-    because a question with bytes after its end is never cached."""
-    return b"%d%d%d" % (transport is Transport.TCP, recursion, cut_off)

@@ -44,6 +44,8 @@ from rostra.dns.core.wire import (
 
 _QNAME_POINTER: Final = b"\xc0\x0c"
 _MAX_POINTER: Final = 0x3FFF
+_DATA_OFFSET: Final = 10
+"""Bytes of type, class, TTL and data length in the body of a record."""
 _ADVERTISED_SIZE: Final = 1232
 """The size that answers ask their peers to send at most: no IPv6 link has to fragment it (RFC 9715)."""
 _OPT: Final = struct.Struct("!BHHIH")
@@ -162,6 +164,8 @@ class MessageWriter:
         return _shorten(name, self._offsets)
 
     def add(self, record: Record) -> bool:
+        if record.names and self._compress:
+            return self._add_compressed(record)
         owner = self.owner(record.owner)
         start = len(self.buffer)
         end = start + len(owner) + len(record.body)
@@ -176,6 +180,31 @@ class MessageWriter:
             if record.target and end - len(record.target) <= _MAX_POINTER:
                 self._offsets.setdefault(record.target, end - len(record.target))
         return True
+
+    def _add_compressed(self, record: Record) -> bool:
+        start, known = len(self.buffer), len(self._offsets)
+        self._write_name(record.owner)
+        data_start, names_start = len(self.buffer) + _DATA_OFFSET, _DATA_OFFSET + record.names_offset
+        self.buffer += record.body[:names_start]
+        for name in record.names:
+            self._write_name(name)
+        self.buffer += record.body[names_start + sum(map(len, record.names)) :]
+        if self.room < 0:
+            del self.buffer[start:]
+            while len(self._offsets) > known:
+                self._offsets.popitem()
+            return False
+        self.buffer[data_start - 2 : data_start] = (len(self.buffer) - data_start).to_bytes(2, "big")
+        self.count += 1
+        return True
+
+    def _write_name(self, name: bytes) -> None:
+        """Writes a compressed name. Later names may point to each of its suffixes."""
+        written, start = self.owner(name), 0
+        while start < len(written) - 2 and len(self.buffer) + start <= _MAX_POINTER:
+            self._offsets[name[start:]] = len(self.buffer) + start
+            start += 1 + name[start]
+        self.buffer += written
 
     def add_all(self, records: Iterable[Record]) -> bool:
         """Adds records until one does not fit. Returns whether all fitted."""

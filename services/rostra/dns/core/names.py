@@ -116,7 +116,13 @@ KINDS: Final[Mapping[str, Callable[[tuple[str, ...]], Form]]] = {
     "node": _node, "service": _service, "addr": _address, "query": _query, "port": _port,
 }  # fmt: skip
 KEYWORDS: Final = frozenset({*KINDS, *_NOT_SERVED, "dc"})
-"""The labels that are never read as a datacenter at the end of a name."""
+"""The labels that have a meaning of their own at the end of a name."""
+
+
+def datacenter_labels(datacenter: str) -> tuple[bytes, ...]:
+    """Returns the labels that ``read_form`` reads as this datacenter."""
+    name = datacenter.lower()
+    return (name.encode(), b"dc") if name in KINDS else (name.encode(),)
 
 
 def read_form(labels: tuple[bytes, ...], datacenter: str) -> Form:
@@ -131,11 +137,18 @@ def read_form(labels: tuple[bytes, ...], datacenter: str) -> Form:
         return _read_kind(words)
     if words == ("ns",):
         return NameServer()
-    if words[-1] in _NOT_SERVED:
-        return UnknownName(f"names under {words[-1]} are not served")
-    if words[-1] == "dc":
+    if words[-1] == "dc" and not _is_in_datacenter_dc(words[:-1], datacenter):
         words = words[:-1]
     return _in_datacenter(words[:-1], words[-1], datacenter) if words else _EMPTY
+
+
+def _is_in_datacenter_dc(words: tuple[str, ...], datacenter: str) -> bool:
+    """Whether the label ``dc`` after ``words`` is itself the datacenter, as in ``web.service.dc``."""
+    return _ends_with_kind(words) and words[-1] != datacenter.lower() and not _ends_with_kind(words[:-1])
+
+
+def _ends_with_kind(words: tuple[str, ...]) -> bool:
+    return bool(words) and (words[-1] in KINDS or (len(words) == 2 and _is_underscored(words)))
 
 
 def _in_datacenter(words: tuple[str, ...], named: str, datacenter: str) -> Form:
@@ -143,7 +156,8 @@ def _in_datacenter(words: tuple[str, ...], named: str, datacenter: str) -> Form:
         # An address does not depend on the datacenter.
         return _read_kind(words)
     if named != datacenter.lower():
-        return UnknownName("no such kind of name and no such datacenter", named)
+        reason = f"names under {named} are not served" if named in _NOT_SERVED else "no such kind of name and no such datacenter"
+        return UnknownName(reason, named)
     if not words:
         return _EMPTY
     return _read_kind(words)

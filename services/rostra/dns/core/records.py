@@ -34,11 +34,15 @@ class Record(NamedTuple):
 
     ``target`` is the name at the end of ``body``, if there is one; a later owner with the same name may point to it. Names in bodies are
     not compressed: RFC 2782 forbids it for SRV, and a body without pointers does not depend on its position in the message.
+
+    A forwarded record must not grow, so the writer compresses its ``names``. These follow each other in its data, from ``names_offset`` on.
     """
 
     owner: bytes
     body: bytes
     target: bytes = b""
+    names: tuple[bytes, ...] = ()
+    names_offset: int = 0
 
 
 def make_body(rrtype: RRType, ttl_s: float, rdata: bytes) -> bytes:

@@ -17,6 +17,7 @@ from rostra.common.model.conditions import Conditions
 from rostra.common.model.plain import place_of, plain_address
 from rostra.common.model.topics import Entry
 from rostra.dns.core.choices import Choice
+from rostra.dns.core.names import datacenter_labels
 from rostra.dns.core.records import Record, address_body, host_labels, parse_address, soa_record, srv_body, txt_bodies
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import pack_name, split_name
@@ -102,7 +103,7 @@ class Zone:
         self._apex = pack_name(self._targets)
         self._service_ttl_s = {pattern.lower(): ttl_s for pattern, ttl_s in settings.service_ttl_s.items()}
         self._patterns = sorted((pattern for pattern in self._service_ttl_s if pattern.endswith("*")), key=len, reverse=True)
-        self._datacenter = settings.datacenter.lower().encode()
+        self._datacenter = datacenter_labels(settings.datacenter)
         self._usable = Conditions.usable(only_passing=settings.only_passing)
 
     def for_query(self, datacenter: str, ttl_s: float | None) -> Zone:
@@ -117,15 +118,15 @@ class Zone:
 
     def node_name(self, node: str) -> bytes:
         """Returns ``NODE.node.DC.DOMAIN``; empty if the node's name is not possible in DNS."""
-        return pack_name((*split_name(node), b"node", self._datacenter, *self._targets))
+        return pack_name((*split_name(node), b"node", *self._datacenter, *self._targets))
 
     def service_name(self, service: str) -> bytes:
         """Returns ``SERVICE.service.DC.DOMAIN``; empty if the service's name is not possible in DNS."""
-        return pack_name((*split_name(service), b"service", self._datacenter, *self._targets))
+        return pack_name((*split_name(service), b"service", *self._datacenter, *self._targets))
 
     def address_name(self, address: IPv4Address | IPv6Address) -> bytes:
         """Returns ``HEX.addr.DC.DOMAIN``."""
-        return pack_name((address.packed.hex().encode(), b"addr", self._datacenter, *self._targets))
+        return pack_name((address.packed.hex().encode(), b"addr", *self._datacenter, *self._targets))
 
     def node(self, node: Node, ttl_s: float | None = None) -> NodeRecords:
         """Returns a node's records. A node with a host name as address has no TXT records, because a CNAME cannot be together with other

@@ -252,3 +252,20 @@ def test_a_name_of_255_bytes_is_read() -> None:
     outcome = Core(DnsSettings(), random.Random(1)).respond(message, Transport.UDP, Catalog().look)
     assert isinstance(outcome, bytes)
     assert outcome[3] & 0xF == dns.rcode.NXDOMAIN
+
+
+def test_no_bytes_after_a_udp_query_select_the_cached_tcp_response():
+    catalog = Catalog()
+    catalog.add(*(make_instance(catalog.node(f"n{number}"), "web") for number in range(20)))
+    asker, query = Asker(catalog), dns.message.make_query("web.service.consul", "SRV")
+    assert len(asker.wire(query, Transport.TCP)) > 512
+    assert len(asker.core.respond(query.to_wire() + b"100", Transport.UDP, catalog.look)) <= 512
+
+
+@pytest.mark.parametrize("datacenter", ["sg", "dc", "service", "port"])
+def test_the_target_of_an_srv_record_resolves_whatever_the_datacenter_is_named(datacenter):
+    catalog = Catalog()
+    catalog.add(make_instance(catalog.node("n1"), "web"))
+    asker = Asker(catalog, DnsSettings(datacenter=datacenter))
+    target = asker.records("web.service.consul", "SRV")[0].split()[-1]
+    assert asker.records(target) == [f"{target} A 10.0.0.1"]

@@ -103,3 +103,19 @@ def test_a_reversed_name_is_an_address(name: str, address: str) -> None:
 )
 def test_a_part_of_one_is_not(name: str) -> None:
     assert read_reverse(split_name(name)) is None
+
+
+@pytest.mark.parametrize("datacenter", ["sg", "ap", "ns", "peer", "connect", "ingress", "virtual", "dc"])
+def test_a_datacenter_may_be_named_like_a_reserved_label(datacenter):
+    for name in ("web.service", "n1.node", "_web._tcp", "geo.query", "service"):
+        for suffix in (datacenter, f"{datacenter}.dc"):
+            labels = split_name(f"{name}.{suffix}")
+            assert read_form(labels, datacenter) == read_form(split_name(name), datacenter)
+            assert read_form(labels, "elsewhere").datacenter == datacenter
+    assert read_form(split_name(f"7f000001.addr.{datacenter}"), datacenter) == AddressName(IPv4Address("127.0.0.1"))
+
+
+def test_a_datacenter_that_is_named_like_a_kind_needs_the_label_dc():
+    assert read_form(split_name("web.service.node.dc"), "node") == ServiceName("web")
+    assert read_form(split_name("web.service.node.dc"), "dc1").datacenter == "node"
+    assert read_form(split_name("node.dc"), "node") == EmptyName()
