@@ -42,7 +42,7 @@ from rostra.gateway.reads.large_lists import (
     listed_parts,
     view_parts,
 )
-from rostra.gateway.reads.lookup import Listing, Lookup, Match
+from rostra.gateway.reads.lookup import Listing, Lookup, Match, Views
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSets
 from rostra.gateway.reads.slices import Slices, is_quick
@@ -82,11 +82,11 @@ def contact_headers(index: int, contact: Contact) -> tuple[Header, ...]:
 
 def read_answer(read: Read, body: bytes, reading: Reading) -> Answer:
     """The answer of a read that succeeded."""
-    return json_answer(body, headers=_view_headers(read, reading))
+    return json_answer(body, headers=_view_headers(read, reading, read.results.index))
 
 
-def _view_headers(read: Read, reading: Reading) -> tuple[Header, ...]:
-    headers = _headers(read, read.results.index, reading.contact, hides=any(map(_hides, reading.views)))
+def _view_headers(read: Read, reading: Reading, index: int) -> tuple[Header, ...]:
+    headers = _headers(read, index, reading.contact, hides=any(map(_hides, reading.views)))
     return (*need_headers(read.token_need, reading.views), *headers)
 
 
@@ -95,12 +95,6 @@ def _headers(read: Read, index: int, contact: Contact, *, hides: bool) -> tuple[
     if read.is_cached:
         headers += [(b"X-Cache", b"HIT"), (b"Age", b"%d" % (contact.last_contact_ms // 1000))]
     return (*headers, LEVEL[read.options.consistency], *contact_headers(index, contact))
-
-
-async def _in_parts(read: Read, reading: Reading, distance: Callable[[str], float] | None) -> Answer | StreamedAnswer:
-    assert read.lookup.listing is not None
-    parts = view_parts(read, [view.frozen() for view in reading.views])
-    return await list_answer(read, read.lookup.listing(), parts, _view_headers(read, reading), distance)
 
 
 class QuerySlots:
@@ -304,7 +298,7 @@ class Reads:
             await self.slices.refreshed(read, reading.views)
         results = self._results_of(read, reading)
         if is_indented_in_parts(read):
-            return await _in_parts(read, reading, None)
+            return await self._in_parts(read, reading, None)
         body, answer = results.body, self.render(read, reading)
         if not read.gzip or not is_worth_it(answer.headers, answer.body):
             return answer
@@ -391,11 +385,21 @@ class Reads:
         distance = await self._distance(read.near)
         await self.slices.refreshed(read, reading.views)
         if is_indented_in_parts(read):
-            return await _in_parts(read, reading, distance)
-        views = [view.frozen() for view in reading.views]
+            return await self._in_parts(read, reading, distance)
+        views, headers = await self._freeze(read, reading)
         body = read.lookup.put_together(views, await self.slices.rows(read, views), distance)
-        answer = read_answer(read, indent_json(body) if read.pretty else body, reading)
+        answer = json_answer(indent_json(body) if read.pretty else body, headers=headers)
         return await compressed(answer) if read.gzip else answer
+
+    async def _in_parts(self, read: Read, reading: Reading, distance: Callable[[str], float] | None) -> Answer | StreamedAnswer:
+        assert read.lookup.listing is not None
+        views, headers = await self._freeze(read, reading)
+        return await list_answer(read, read.lookup.listing(), view_parts(read, views), headers, distance)
+
+    async def _freeze(self, read: Read, reading: Reading) -> tuple[Views, tuple[Header, ...]]:
+        """Returns frozen views, and the headers of the same state."""
+        frozen = Reading(tuple(view.frozen() for view in reading.views), reading.contact, reading.consistency)
+        return frozen.views, _view_headers(read, frozen, await self.slices.index_of(read, frozen.views))
 
     async def _distance(self, near: str) -> Callable[[str], float] | None:
         """Returns the distance of each node from ``near``; ``_agent`` means this node. Returns None if the coordinate of ``near`` is not

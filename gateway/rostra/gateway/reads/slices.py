@@ -69,6 +69,15 @@ class Slices:
         """The rows that the read selects from these frozen views."""
         return [row async for row in in_slices(read.lookup.steps(views, read.match), await begin_request()) if row is not None]
 
+    async def index_of(self, read: Read, views: Sequence[View]) -> int:
+        """Returns the index that names the answer of these frozen views. The shared result set may be older or newer than they are."""
+        results = read.results
+        if results.is_current(views):
+            return results.index
+        body = read.lookup.put_together(views, await self.rows(read, views))
+        results.update(versions_of(views), lambda: body, views)
+        return results.index if results.body == body else max(1, *(view.index for view in views))
+
     async def _make(self, read: Read, views: Sequence[View]) -> None:
         results = read.results
         in_progress = results.in_progress = asyncio.get_running_loop().create_future()

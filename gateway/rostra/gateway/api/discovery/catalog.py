@@ -52,6 +52,8 @@ MANY_INSTANCES: Final = 5000
 """Most instances that are watched for a filter. Their views take about 30 MB, and 0.6 s of processor time to load."""
 MANY_STALE_INSTANCES: Final = 35_000
 """The same for a stale read, which needs views to be served in an outage. About so many fit into the default room for views."""
+VIEW_ATTEMPTS: Final = 2
+"""A filtered list is read again if a service was added meanwhile. After so many attempts, a catalog selects it, so that the read ends."""
 
 
 class CatalogRoutes(Subject):
@@ -167,6 +169,7 @@ class CatalogReads:
             if answer := await self._reads.first_answer(self._read_by_catalog(request), names_read):
                 return answer
         most_instances = MANY_STALE_INSTANCES if options.consistency is Consistency.STALE else MANY_INSTANCES
+        attempts = 0
         while True:
             try:
                 reading = await self._reads.reader.read(listed, options.consistency)
@@ -179,15 +182,14 @@ class CatalogReads:
             self._reads.first_reads.note(listed[0])  # it has a view now
             if len(names) > MANY_SERVICES and not meta and understands(text, SUMMARY):
                 return await self._reads.answer(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
-            if (len(names) > MANY_SERVICES or count_instances(reading) > most_instances) and (answer := await self._by_catalog(request)):
+            is_large = len(names) > MANY_SERVICES or count_instances(reading) > most_instances
+            if (is_large or attempts >= VIEW_ATTEMPTS) and (answer := await self._by_catalog(request)):
                 return answer
             read = self.prepare(request, options, lookups.services_on(names, meta, text, match), None, cacheable=True)
             answer = await self._reads.answer(read)
-            if not options.index or isinstance(answer, StreamedAnswer):
+            if isinstance(answer, StreamedAnswer) or set(names).issuperset(service_names(self._reads.reader.peek(listed) or reading)):
                 return answer
-            now = self._reads.reader.peek(listed)
-            if now is None or service_names(now) == names:
-                return answer
+            attempts += 1
 
     async def _by_catalog(self, request: Request) -> Answer | StreamedAnswer | None:
         """The services with matching instances, as a catalog selects them; None if it is too old for that."""

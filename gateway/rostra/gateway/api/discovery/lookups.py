@@ -65,11 +65,9 @@ def services_on(names: Sequence[str], meta: Pairs, text: str = "", match: Match 
     """``/v1/catalog/services`` with ``node-meta``, or with a filter ``text`` on instances. Lists those of the services ``names`` that have
     matching instances, with the tags of these instances.
 
-    A service that was registered since is listed without conditions. This wakes a blocking query; the caller must then look up the names
-    again.
+    A service that was registered since is missing, but wakes a blocking query. The caller must look up the names again.
     """
     topics = (SERVICES_WITH_INSTANCES, *(Topic(TopicKind.SERVICE, name) for name in names))
-    known = frozenset(names)
     conditions = Conditions.of(node_meta=meta)
 
     def rows(views: Views) -> Iterable[Row | None]:
@@ -81,9 +79,6 @@ def services_on(names: Sequence[str], meta: Pairs, text: str = "", match: Match 
                 tags = tuple(sorted({tag for instance in instances for tag in instance.service.tags}))
                 summary = ServiceSummary(name, tags, len(instances))
                 yield Row(summary, "", fragments.summary(Entry("", 0, summary)))
-        for value in views[0].values():
-            if isinstance(value, ServiceSummary) and value.name not in known:
-                yield Row(value, "", fragments.summary(Entry("", 0, value)))
 
     listing = partial(listings.services, conditions, by_instances=True)
     return Lookup(topics, ("services", meta, text), rows, _object, signal=_last_change_of_instance, listing=listing)
