@@ -18,6 +18,7 @@ Its entry point is ``rostra.agent.compose.local``.
 ``checks``         one module for each kind of check
 ``push``           sends changes to the catalog and retries
 ``anti_entropy``   difference between this node and the catalog, and the commands that remove it
+``write_order``    the order of writes in which no failing instance appears healthy
 ``credentials``    the tokens that an entry is written with
 ``refusals``       when a refused entry is sent again, and which instances must leave because their failure is refused
 ``tokens``         names the services whose token no longer exists

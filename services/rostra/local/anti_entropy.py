@@ -16,7 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.agent_api.rules import MAX_SYNC_BYTES, command_bytes
-from rostra.common.model.catalog import NO_DEFINITION, SERF_HEALTH, Check, Deregistration, Node, Registration, Service
+from rostra.common.model.catalog import NO_DEFINITION, SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, Value, node_check_key, node_service_key
 from rostra.local.core import MAINTENANCE, LocalState
@@ -24,6 +24,7 @@ from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
 from rostra.local.refusals import HiddenFailures, Refusals, described
 from rostra.local.spellings import catalog_key
 from rostra.local.tags.overrides import TagOverrides
+from rostra.local.write_order import WriteOrder, owner_of
 
 CHECKS_AT_ONCE: Final = 32
 """Most checks that one command carries together with their service."""
@@ -35,14 +36,15 @@ Entry = Node | Service | Check
 
 class Step(Struct, frozen=True):
     """One command. ``action`` describes it in the log. ``leaves`` is what the catalog has under each affected key afterwards; None: no
-    entry. ``is_alone``: no other command should share a write with it, because it was refused before, or has another token than its
-    service and must come after it."""
+    entry. ``is_alone``: no other command should share a write with it, because it was refused before. ``after``: the keys of earlier
+    steps that must succeed first."""
 
     command: Registration | Deregistration
     action: str
     leaves: Mapping[str, Entry | None]
     credentials: Credentials
     is_alone: bool = False
+    after: frozenset[str] = frozenset()
 
 
 class AntiEntropy:
@@ -67,6 +69,7 @@ class AntiEntropy:
         """Keys of the steps in flight."""
         self._refusals = Refusals()
         self._hidden = HiddenFailures()
+        self._order = WriteOrder()
         self._holds_services = False
         """Whether no service is sent, because the catalog refuses a failed check of the node."""
         self._tokens: dict[str, str] = {}
@@ -117,12 +120,37 @@ class AntiEntropy:
         for key in keys:
             self._judge(catalog_key(key), now)
 
+    def assumed(self, keys: Iterable[str]) -> set[str]:
+        """Returns those of ``keys``, and of the checks of their services, that are not sent because the catalog had them before."""
+        found = set(keys)
+        for key in tuple(found):
+            if isinstance(here := self._here(key), Service):
+                found.update(node_check_key(check.check_id) for check in self._state.checks_of(here.id))
+        return {key for key in found if self._is_assumed(catalog_key(key))}
+
+    def _is_assumed(self, key: str) -> bool:
+        return self._there.get(key) is not None and key not in self._differing
+
+    def verify(self, key: str, value: Value | None, now: float) -> None:
+        """Makes an ``assumed`` entry due unless it equals ``value``, which the catalog has now. None: it is missing or hidden."""
+        key = catalog_key(key)
+        here = self._here(key)
+        if here is None or not self._is_assumed(key):
+            return
+        if isinstance(here, Service) and isinstance(value, Service) and here.enable_tag_override:
+            value = replace(value, tags=here.tags)  # ``compare`` decides whose tags count
+        if not isinstance(value, Service | Check) or not same(value, here):
+            self._there[key] = None
+            self._judge(key, now)
+
     def compare(self, values: Iterable[Value], now: float, *, is_blind: bool = False, hides: bool = False) -> None:
         """Compares everything. ``values`` are all entries of this node in the catalog (the topic ``node:NAME``). Unknown entries stay
         unknown until they are sent again: a command without a result may still take effect later. ``is_blind``: the
         catalog cannot be read, and is taken as empty. ``hides``: it has further entries, which the agent's token may not read."""
         self._is_blind = is_blind
         unknown = dict.fromkeys(key for key, value in self._there.items() if value is None)
+        if hides:  # a due removal must not be forgotten because its entry is hidden
+            unknown |= dict.fromkeys(key for key in self._differing if key in self._there)
         self._there, services, member_index = {}, [], 0
         for value in values:
             match value:
@@ -142,6 +170,7 @@ class AntiEntropy:
             self.tags.compare(service, member_index)
         unseen = self._state.services() if is_blind or hides else ()
         self._hidden.compared(self._there, (catalog_key(node_service_key(each)) for each in unseen))
+        self._order.compared(self._there, unknown)
         self._there |= unknown
         self._judge_all(now)
 
@@ -159,11 +188,33 @@ class AntiEntropy:
 
     def steps(self, keys: Iterable[str]) -> Iterator[Step]:
         """Yields the commands for ``keys``, each built from the state at the moment when it is taken. Skips keys that are in sync by then
-        or in flight. A service and those of its checks that differ go in one command. The caller must pass each step to ``done``,
-        ``failed`` or ``refused``."""
-        for key in keys:
-            if key in self._differing and key not in self._under_way:
-                yield self._begin(self._step(self._before(key)))
+        or in flight. A service and its checks go in one command. Each key is preceded by those that it must follow (``write_order``). The
+        caller must pass each step to ``done``, ``failed``, ``refused`` or ``release``."""
+        for wanted in filter(self._is_unsent, keys):
+            yield from self._steps_up_to(self._carrier(wanted))
+            if self._is_unsent(wanted):  # its service did not carry it
+                yield from self._steps_up_to(wanted)
+
+    def _steps_up_to(self, last: str) -> Iterator[Step]:
+        """A depth-first search. It skips the keys on its path, which breaks the cycle if two services swap their checks."""
+        path = {last: self._before(last)}
+        while path:
+            key, before = next(reversed(path.items()))
+            unsent = map(self._carrier, filter(self._is_unsent, before))
+            earlier = next((each for each in unsent if each not in path), None)
+            if earlier is not None:
+                path[earlier] = self._before(earlier)
+                continue
+            del path[key]
+            if self._is_unsent(key):
+                yield self._begin(replace(self._step(key), after=frozenset(self._under_way.intersection(before))))
+
+    def _is_unsent(self, key: str) -> bool:
+        return key in self._differing and key not in self._under_way
+
+    def is_ready(self, step: Step) -> bool:
+        """Whether the catalog has applied all that the step must follow."""
+        return not any(key in self._there and self._there[key] is None for key in step.after)
 
     def withdrawals(self, refused: Step) -> Iterator[Step]:
         """Yields the removals of the instances that stay healthy in the catalog because it has refused a failed check on its own.
@@ -189,6 +240,7 @@ class AntiEntropy:
             self._refusals.forget(key)
             self._unsynced_since.pop(key, None)
             self._hidden.written(key, value)
+            self._order.written(key, value)
             if isinstance(value, Service):
                 self.tags.delivered(value, index)
             if value is None:
@@ -202,9 +254,11 @@ class AntiEntropy:
         """Records that the result of the step is unknown."""
         for key, value in step.leaves.items():
             self._hidden.maybe_written(key, value)
-        self._end(step, now)
+            self._order.maybe_written(key, value)
+        self.release(step, now)
 
-    def _end(self, step: Step, now: float) -> None:
+    def release(self, step: Step, now: float) -> None:
+        """Records that the step is no longer in flight, although the catalog has not confirmed it."""
         self._under_way.difference_update(step.leaves)
         for key in step.leaves:
             self._judge(key, now)
@@ -222,7 +276,7 @@ class AntiEntropy:
                 self._hidden.refused(key, value)
             if here is value or (isinstance(here, Check) and here == value):
                 is_news |= self._refusals.add(key, here, now, jitter, error)
-        self._end(step, now)
+        self.release(step, now)
         return is_news
 
     def rights_changed(self, now: float) -> None:
@@ -231,8 +285,10 @@ class AntiEntropy:
             self._judge(key, now)
 
     def _judge(self, key: str, now: float) -> None:
-        self._decide(key, now)
-        is_refused = key in self._refusals and self._refusals.holds(key, self._here(key), now) and not self._is_built_in(key)
+        here = self._here(key)
+        self._decide(key, here, now)
+        self._order.follow(key, here, self._there.get(key), now, is_due=key in self._differing)
+        is_refused = key in self._refusals and self._refusals.holds(key, here, now) and not self._is_built_in(key)
         if is_refused or key in self._differing:
             self._unsynced_since.setdefault(key, now)
         else:
@@ -244,9 +300,9 @@ class AntiEntropy:
     def _is_built_in(self, key: str) -> bool:
         return any(key == catalog_key(node_service_key(service_id)) for service_id in self._state.own_services())
 
-    def _decide(self, key: str, now: float) -> None:
+    def _decide(self, key: str, here: Entry | None, now: float) -> None:
         """Decides whether to send ``key`` now, later (only the output differs), or not at all."""
-        here, there = self._here(key), self._there.get(key)
+        there = self._there.get(key)
         self._differing.pop(key, None)
         if isinstance(here, Service | Check):
             self._note_token(key, here)
@@ -289,15 +345,25 @@ class AntiEntropy:
         elif self._tokens:
             self._tokens.pop(key, None)
 
-    def _before(self, key: str) -> str:
+    def _carrier(self, key: str) -> str:
         """Returns ``key``. For a check whose service is also due, returns the key of the service, because the catalog refuses a check whose
         service it does not have."""
         here = self._here(key)
-        if isinstance(here, Check) and here.service_id:
-            service = catalog_key(node_service_key(here.service_id))
-            if service in self._differing and service not in self._under_way:
-                return service
+        if isinstance(here, Check) and here.service_id and self._is_unsent(owner_of(here)):
+            return owner_of(here)
         return key
+
+    def _before(self, key: str) -> list[str]:
+        """Returns the keys that must be written before ``key`` if they are due."""
+        here = self._here(key)
+        if isinstance(here, Service):
+            before = self._order.before_service()
+            for check in self._state.checks_of(here.id):
+                own = catalog_key(node_check_key(check.check_id))
+                before += [own, *self._order.before_check(own, check)]  # the removal of its former service may be in flight
+            return before
+        before = self._order.before_check(key, here)
+        return [owner_of(here), *before] if isinstance(here, Check) and here.service_id else before
 
     def _here(self, key: str) -> Entry | None:
         return self._state.node if key == NODE_ENTRY_KEY else self._state.entry(key)
@@ -308,15 +374,15 @@ class AntiEntropy:
             case Node():
                 return Step(Registration(node), "node info", {key: node}, self._credentials.for_node())
             case Service():
-                checks = list(_as_many_as_fit(self._differing_checks(here.id), MAX_SYNC_BYTES - command_bytes(here)))
+                worst_first = sorted(self._carried_checks(here.id), key=lambda check: -check.status.severity)
+                checks = list(_as_many_as_fit(worst_first, MAX_SYNC_BYTES - command_bytes(here)))
                 command = Registration(node, skip_node_update=True, service=here, checks=tuple(map(_for_catalog, checks)))
                 leaves: dict[str, Entry | None] = {key: here, **{catalog_key(node_check_key(check.check_id)): check for check in checks}}
                 is_alone = any(each in self._refusals for each in leaves)
                 return Step(command, f"service '{here.id}'", leaves, self._credentials_of(here), is_alone)
             case Check():
                 command = Registration(node, skip_node_update=True, checks=(_for_catalog(here),))
-                is_alone = key in self._refusals or (bool(here.service_id) and self._tokens.get(key) != self._token_of_service(here))
-                return Step(command, f"check '{here.check_id}'", {key: here}, self._credentials_of(here), is_alone)
+                return Step(command, f"check '{here.check_id}'", {key: here}, self._credentials_of(here), is_alone=key in self._refusals)
             case _:
                 pass  # it is gone here: removed below
         kind, _, folded = key.partition(SEPARATOR)
@@ -331,8 +397,8 @@ class AntiEntropy:
         return Step(removal, f"removal of check '{name}'", {key: None}, credentials, is_alone=key in self._refusals)
 
     def _removal_of_service(self, key: str, service_id: str) -> Step:
-        command, folded = Deregistration(self._state.node.name, service_id=service_id), service_id.lower()
-        gone = {each: None for each, value in self._there.items() if isinstance(value, Check) and value.service_id.lower() == folded}
+        command = Deregistration(self._state.node.name, service_id=service_id)
+        gone = {each: None for each in self._order.checks_of(service_id) if each not in self._under_way}
         credentials = self._credentials.for_removal(self._tokens.get(key, ""))
         return Step(command, f"removal of service '{service_id}'", {key: None, **gone}, credentials, is_alone=key in self._refusals)
 
@@ -347,14 +413,15 @@ class AntiEntropy:
             return self._credentials.for_check(own, self._token_of_service(here) or "", is_defined=is_defined)
         return self._credentials.for_registration(own, is_defined=is_defined)
 
-    def _differing_checks(self, service_id: str) -> Iterator[Check]:
-        """Yields the checks to send with their service. A check with another token goes in a command of its own. A refused failure always
-        goes with it, so that the service does not return without it."""
+    def _carried_checks(self, service_id: str) -> Iterator[Check]:
+        """Yields the checks to send with their service, also unchanged ones: another client may have removed the instance. A passing
+        check goes in a command of its own if it has another token, or was refused on its own."""
         token = self._tokens.get(catalog_key(node_service_key(service_id)), "")
         for check in self._state.checks_of(service_id):
             key = catalog_key(node_check_key(check.check_id))
-            is_due = key in self._differing and key not in self._under_way and self._here(key) is check
-            if (is_due and self._tokens.get(key, "") == token) or (key in self._hidden and self._here(key) is check):
+            is_paused = key in self._refusals and key not in self._differing
+            goes_alone = check.status is HealthStatus.PASSING and (is_paused or self._tokens.get(key, "") != token)
+            if self._here(key) is check and not goes_alone:
                 yield check
 
 

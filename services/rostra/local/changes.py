@@ -44,6 +44,8 @@ class Changes:
         """The keys whose changes are in effect, but not on disk."""
         self._waiting: list[_Waiting] = []
         self._news = asyncio.Event()
+        self._batch = asyncio.Lock()
+        """Held from the rehearsal of a batch until it has taken effect. No registration may change in between."""
         self._thread = DiskThreads(1, "local store")
 
     def open(self, make: Callable[[LocalState, dict[str, Registered], float], None]) -> None:
@@ -73,6 +75,17 @@ class Changes:
         self._news.set()
         return await done
 
+    async def reap(self) -> list[str]:
+        """Removes the services that were critical for too long, and returns their IDs. The disk follows, because a service could recover
+        during the write."""
+        async with self._batch:
+            reaped = self._state.reap(asyncio.get_running_loop().time())
+            keys = self._applied()
+            if reaped and self._store.keeps:
+                self._unstored = {*self._unstored, *keys}
+                self._news.set()
+        return reaped
+
     async def run(self) -> None:
         """Runs until it is cancelled."""
         while True:
@@ -81,7 +94,8 @@ class Changes:
                     await self._news.wait()
             self._news.clear()
             batch, self._waiting = self._waiting, []
-            await self._make_all([(change, done) for change, done in batch if not done.cancelled()])
+            async with self._batch:
+                await self._make_all([(change, done) for change, done in batch if not done.cancelled()])
 
     def close(self) -> None:
         """Waits for the write in progress, unless the disk is stalled. Changes that still wait are lost with the process."""
@@ -109,6 +123,7 @@ class Changes:
             except Exception as error:
                 for change, done, records in accepted:
                     _settle(done, self._make_without_disk(change, records, error))
+                self._defer(self._unstored, error)
                 return
         for change, done, records in accepted:
             change(self._state, loop.time())

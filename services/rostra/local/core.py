@@ -454,6 +454,14 @@ class LocalState:
         }
         return list(found)
 
+    def reap(self, now: float) -> list[str]:
+        """Removes the ``overdue`` services, and returns their IDs."""
+        overdue = self.overdue(now)
+        for service_id in overdue:
+            self._drop_service(service_id)
+        self._follow_aliases(now)
+        return overdue
+
     def output_max_size(self, check: Check) -> int:
         return rules.output_limit(check, self._output_max_size)
 
@@ -556,6 +564,7 @@ class LocalState:
         for key, token in definitions.tokens.items():
             self._keep_token(key, token)
         self._defined_services, self._defined_checks = frozenset(services), frozenset(check_ids)
+        self._follow_aliases(now)
 
     def _keep_token(self, key: str, token: str) -> None:
         if token:

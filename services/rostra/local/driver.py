@@ -7,7 +7,6 @@ import logging
 import random
 import time
 from collections.abc import Awaitable, Callable, Set
-from functools import partial
 from typing import Final
 
 from prometheus_client import Gauge
@@ -20,7 +19,6 @@ from rostra.common.model.lag import Lag
 from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
-from rostra.errors import NotFound, RostraError
 from rostra.local.changes import Change, Changes
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.kept_results import KeptResults
@@ -152,7 +150,7 @@ class LocalDriver:
     async def change(self, make: Change) -> None:
         """Changes registrations. When it returns, the change is durable and normally in the catalog (see ``Push.wait_until_synced``). If it
         raises, nothing has changed."""
-        await self._push.wait_until_synced(await self._changes.make(make))
+        await self._push.wait_until_synced(await self._changes.make(make), verifies=True)
         await self._writes.settle()
 
     async def change_here(self, make: Change) -> None:
@@ -172,6 +170,7 @@ class LocalDriver:
     def rights_changed(self) -> None:
         """Sends what the catalog has refused again. Call it when tokens or their rights have changed."""
         self._push.rights_changed()
+        self._runs.follow_tokens(self.state.checks())
 
     async def service_changed(self, service_id: str) -> None:
         """Returns at the next change of the service: added, changed or removed."""
@@ -249,6 +248,7 @@ class LocalDriver:
                     self._results.forget(name)
             if kind == "service":
                 self._warn_of_hidden_service(name)
+                self._runs.follow_tokens(check.check_id for check in self.state.checks_of(name))
                 for future in self._waiting.pop(name, ()):
                     if not future.done():
                         future.set_result(None)
@@ -296,16 +296,5 @@ class LocalDriver:
     async def _reap(self) -> None:
         while True:
             await asyncio.sleep(REAP_S)
-            for service_id in self.state.overdue(asyncio.get_running_loop().time()):
-                try:
-                    await self.change(partial(_deregister, service_id))
-                except NotFound:
-                    continue
-                except RostraError as error:
-                    log.error("critical service is not deregistered", extra={"service": service_id, "reason": error})
-                else:
-                    log.info("deregistered a service that was critical for too long", extra={"service": service_id})
-
-
-def _deregister(service_id: str, state: LocalState, now: float) -> None:
-    state.deregister_service(service_id, now)
+            for service_id in await self._changes.reap():
+                log.info("deregistered a service that was critical for too long", extra={"service": service_id})

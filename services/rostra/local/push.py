@@ -169,17 +169,44 @@ class Push:
             self._compare_at = 0.0
         self._news.set()
 
-    async def wait_until_synced(self, keys: Collection[str]) -> None:
+    async def wait_until_synced(self, keys: Collection[str], *, verifies: bool = False) -> None:
         """Returns when the catalog and this process's views of it have the current state of ``keys``, or when the catalog has refused
         them; after ``SYNC_WAIT_MAX_S`` at the latest. If the catalog did not answer at all in that time, later calls return at once until
-        a leader is known again."""
+        a leader is known again. ``verifies``: also restores the entries that another client has changed or removed."""
         if self._refusal.lasts or (self._is_silent and not self._reader.contact.known_leader):
             return
         loop = asyncio.get_running_loop()
         started = loop.time()
+        if verifies and (assumed := self._difference.assumed(keys)):
+            await self._verify(assumed)
+            keys = assumed.union(keys)
         left = self._difference.differing(keys)
-        if left and not await self._callers.wait(left, SYNC_WAIT_MAX_S):
+        if left and not await self._callers.wait(left, started + SYNC_WAIT_MAX_S - loop.time()):
             self._is_silent = self._heard_at < started
+
+    async def _verify(self, keys: Collection[str]) -> None:
+        """Queues those of ``keys`` that a fresh read does not confirm. Without a leader, a full comparison follows later."""
+        if not self._reader.contact.known_leader:
+            self.compare_soon()
+            return
+        try:
+            async with asyncio.timeout(SYNC_WAIT_MAX_S):
+                view = await self._read_node()
+        except PermissionDenied:
+            view = None
+        except (RostraError, TimeoutError):
+            self.compare_soon()
+            return
+        for key in keys:
+            entry = None if view is None else view.get(key)
+            self._difference.verify(key, None if entry is None else entry.value, asyncio.get_running_loop().time())
+        if self._difference.has_due:
+            self._news.set()
+
+    async def _read_node(self) -> View:
+        topic = Topic(TopicKind.NODE, self._state.node.name)
+        with acting_for(self._credentials.for_node().secrets[0]):
+            return (await self._reader.read((topic,), Consistency.DEFAULT)).views[0]
 
     def _settle(self, keys: Collection[str]) -> bool:
         """Wakes the callers whose keys are in sync. Returns whether any of ``keys`` must still be sent."""
@@ -226,12 +253,15 @@ class Push:
         while True:
             try:
                 with acting_for(self._credentials.for_node().secrets[0]):
-                    reading = await self._reader.wait((topic,), lambda reading: _marks(reading) not in (None, seen), timeout_s=WATCH_S)  # noqa: B023
+                    reading = await self._reader.wait((topic,), lambda reading: _marks(reading) != seen, timeout_s=WATCH_S)  # noqa: B023
             except RostraError:
                 await asyncio.sleep(RETRY_S)
                 continue
-            before, seen = seen, _marks(reading) or seen
-            if seen is None or seen == before:
+            before, seen = seen, _marks(reading)
+            if seen == before:
+                continue
+            if seen is None:
+                self._compare_at = 0.0  # before the next write, which would bring a service back without the node's checks
                 continue
             loads, holder = seen
             if self._holder is None and not self._refusal.lasts and holder.id == self._state.node.id:
@@ -303,11 +333,9 @@ class Push:
             await asyncio.sleep(min(LEADER_LOOK_S, end - now))
 
     async def _compare(self, loop: asyncio.AbstractEventLoop) -> None:
-        topic = Topic(TopicKind.NODE, self._state.node.name)
         self._holder_changed.clear()
         try:
-            with acting_for(self._credentials.for_node().secrets[0]):
-                (node,) = (await self._reader.read((topic,), Consistency.DEFAULT)).views
+            node = await self._read_node()
         except PermissionDenied as error:
             self._go_on_blind(error, loop)
             return
@@ -347,11 +375,22 @@ class Push:
         try:
             if len(steps) == 1:  # nearly always, and it needs no task
                 return await self._push_group(steps, loop)
-            return await self._push_by_token(steps, loop)
+            return await self._push_in_order(steps, loop)
         except BaseException:
             for step in steps:
                 self._difference.failed(step, loop.time())
             raise
+
+    async def _push_in_order(self, steps: Sequence[Step], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
+        """Sends each step after those that it must follow. If one of these is refused, the step is planned again."""
+        refusals = []
+        while ready := [step for step in steps if self._difference.is_ready(step)]:
+            steps = [step for step in steps if not self._difference.is_ready(step)]
+            refusals += await self._push_by_token(ready, loop)
+        for step in steps:
+            self._difference.release(step, loop.time())
+            self._settle(step.leaves)
+        return refusals
 
     async def _push_by_token(self, steps: Sequence[Step], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
         """Sends one write for each token, so that a backlog costs the cluster no more than a few registrations. The writes go at the same
@@ -455,8 +494,10 @@ class Push:
 
 
 def _taken_from(keys: deque[str]) -> Iterator[str]:
+    """Removes a key only when the next is taken, because a write may be full before the last step of a key."""
     while keys:
-        yield keys.popleft()
+        yield keys[0]
+        keys.popleft()
 
 
 def _marks(reading: Reading) -> tuple[int, _Holder] | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final
 
@@ -17,7 +17,7 @@ from rostra.common.model.catalog import Check, CheckDefinition
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import acting_for
-from rostra.errors import RostraError
+from rostra.errors import PermissionDenied, RostraError
 from rostra.local.checks import kinds
 from rostra.local.checks.alias import remote_alias_outcome
 from rostra.local.checks.dialing import Dialer, NotPermitted
@@ -46,6 +46,8 @@ class _ActiveCheck(Struct):
     type: str
     runner: Runner | None
     task: asyncio.Task[None] | None = None
+    token: str = ""
+    """The secret with which an alias reads its target."""
 
 
 class CheckRuns:
@@ -91,6 +93,7 @@ class CheckRuns:
         entry = self._checks.get(check_id)
         if entry is not None:
             if check is not None and check.definition == entry.definition:
+                self.follow_tokens((check_id,))
                 return
             del self._checks[check_id]
             self._schedule.remove(check_id)
@@ -113,6 +116,16 @@ class CheckRuns:
             self._checks[check_id] = followed
             if self._group is not None:
                 self._start_watch(check_id, followed)
+
+    def follow_tokens(self, check_ids: Iterable[str]) -> None:
+        """Restarts those of the checks that are aliases of other nodes, and whose token has changed."""
+        for check_id in check_ids:
+            entry = self._checks.get(check_id)
+            if entry is None or entry.runner is not None or entry.task is None or self._group is None:
+                continue
+            if entry.token != self._token_of(check_id):
+                entry.task.cancel()
+                self._start_watch(check_id, entry)
 
     def wake(self) -> None:
         """Reads the schedule again, after the caller has changed it."""
@@ -164,25 +177,35 @@ class CheckRuns:
 
     def _start_watch(self, check_id: str, entry: _ActiveCheck) -> None:
         assert self._group is not None
+        entry.token = self._token_of(check_id)
         entry.task = self._group.create_task(self._watch(check_id, entry), name=f"alias: {check_id}")
 
     async def _watch(self, check_id: str, entry: _ActiveCheck) -> None:
         """Follows the target in the views. While the views are unavailable, the alias keeps its status: no answer does not mean that the
-        target failed."""
+        target failed. A refusal makes it critical, because it would never learn of a failure."""
         IS_BACKGROUND.set(True)
         target = entry.definition
         topics = (Topic(TopicKind.NODE, target.alias_node),)
         while True:
             try:
-                with acting_for(self._token_of(check_id)):
-                    (view,) = (await self._reader.read(topics, Consistency.STALE)).views
+                with acting_for(entry.token):
+                    outcome = _outcome_of(target, await self._reader.read(topics, Consistency.STALE))
                     if self._checks.get(check_id) is entry:
-                        self._followed(check_id, remote_alias_outcome(target.alias_node, target.alias_service, view.values()))
-                    await self._reader.wait(topics, partial(_has_moved, view.index), timeout_s=WATCH_S)
+                        self._followed(check_id, outcome)
+                    await self._reader.wait(topics, partial(_has_changed, target, outcome), timeout_s=WATCH_S)
+            except PermissionDenied as error:
+                advice = "Register the check again with a token that may read it."
+                self._followed(check_id, critical(f"Node {target.alias_node} could not be read: {error}. {advice}"))
+                await asyncio.sleep(RETRY_S)
             except RostraError as error:
                 log.debug("alias cannot be followed", extra={"check": check_id, "reason": error})
                 await asyncio.sleep(RETRY_S)
 
 
-def _has_moved(index: int, reading: Reading) -> bool:
-    return reading.views[0].index != index
+def _outcome_of(target: CheckDefinition, reading: Reading) -> Outcome:
+    return remote_alias_outcome(target.alias_node, target.alias_service, reading.views[0].values())
+
+
+def _has_changed(target: CheckDefinition, last: Outcome, reading: Reading) -> bool:
+    """Compares outcomes, because the index of the node stays the same if only the token's permissions change."""
+    return _outcome_of(target, reading) != last

@@ -12,7 +12,7 @@ from typing import Any
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.topics import NODE_ENTRY_KEY, Entry, Topic, Value
+from rostra.common.model.topics import NODE_ENTRY_KEY, Entry, Topic, Value, node_check_key, node_service_key
 from rostra.common.telemetry import troubles
 from rostra.errors import BadRequest, RostraError
 from rostra.local.core import LocalState
@@ -39,8 +39,13 @@ class View:
         return self._values
 
     def get(self, key: str) -> Entry | None:
-        assert key == NODE_ENTRY_KEY
-        return next((Entry(key, 1, value) for value in self._values if isinstance(value, Node)), None)
+        return next((Entry(key, 1, value) for value in self._values if key_of(value) == key), None)
+
+
+def key_of(value):
+    if isinstance(value, Node):
+        return NODE_ENTRY_KEY
+    return node_service_key(value.id) if isinstance(value, Service) else node_check_key(value.check_id)
 
 
 class Cluster:

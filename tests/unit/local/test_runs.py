@@ -61,7 +61,7 @@ class Views:
         return SimpleNamespace(views=(SimpleNamespace(values=lambda: entries, index=self.index),))
 
     async def wait(self, topics: Sequence[Topic], changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
-        while not changed(SimpleNamespace(views=(SimpleNamespace(index=self.index),))):
+        while not changed(await self.read(topics, Consistency.STALE)):
             self.moved.clear()
             await self.moved.wait()
 

@@ -248,19 +248,20 @@ async def test_without_tokens_of_the_agent_the_anonymous_one_is_tried_last() -> 
     await bench.until(lambda: not bench.cluster.catalog.services)
 
 
-async def test_a_check_with_another_token_comes_after_its_service() -> None:
+async def test_a_passing_check_with_another_token_comes_after_its_service() -> None:
     bench = GuardedBench(GuardedCluster(agent="node", early="early late", of_late="late"))
     bench.state.register_service(Service("early", "early"), token="early", now=0.0)
     bench.state.register_service(Service("late", "late"), token="of_late", now=0.0)
-    bench.state.register_check(Check("", "c", "c", service_id="late", definition=CheckDefinition(ttl_s=1e6)), 0.0, "early")
+    check = Check("", "c", "c", HealthStatus.PASSING, service_id="late", definition=CheckDefinition(ttl_s=1e6))
+    bench.state.register_check(check, 0.0, "early")
     await bench.until(lambda: "c" in bench.cluster.catalog.checks)
     assert bench.guarded.log == [("agent", ["node"]), ("early", ["early"]), ("of_late", ["late"]), ("early", ["late"])]
 
 
 async def test_definitions_have_their_tokens_or_the_one_for_files() -> None:
-    ttl = {"ttl": "1h"}
+    ttl = {"ttl": "1h", "status": "passing"}
     services = [{"name": "own", "token": "t1", "checks": [ttl, {**ttl, "token": "t2"}]}, {"name": "plain", "checks": [ttl]}]
-    definitions = definitions_from(services, [{"name": "disk", "ttl": "1h", "token": "t3"}], with_scripts=False)
+    definitions = definitions_from(services, [{"name": "disk", **ttl, "token": "t3"}], with_scripts=False)
     assert "t1" not in repr(definitions)
     bench = GuardedBench(GuardedCluster(agent="node", t1="own", t2="own", files="plain"))
     bench.guarded.rights["t3"] = {""}

@@ -22,7 +22,8 @@ def alias_outcome(node: str, service_id: str, *, exists: bool, checks: Iterable[
     the service exists. ``checks``: all checks of that node except the alias itself. Node-level checks count for services too."""
     if service_id and not exists:
         return critical(f"Service {service_id} could not be found on node {node}")
-    relevant = sorted((check for check in checks if check.service_id in ("", service_id)), key=lambda check: check.check_id)
+    owners = ("", service_id.lower())  # the catalog ignores case
+    relevant = sorted((check for check in checks if check.service_id.lower() in owners), key=lambda check: check.check_id)
     if not relevant:
         return passing("No checks found.")
     worst = max(relevant, key=lambda check: check.status.severity)

@@ -1,0 +1,105 @@
+"""Orders the writes of a node so that the catalog never shows a failing instance as healthy in between. Pure.
+
+- A service follows the new failures of its node.
+- The removal, recovery or move of a check follows the changes of its former service, and the new failures of that service and the node.
+  For a check of the node, this applies to all services that were due when it changed. Later ones could delay it indefinitely.
+
+Keys are in lower case. The *owner* of a check is the key of its service, or ``NODE_ENTRY_KEY``. A service is its own owner.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+from rostra.common.model.catalog import Check, HealthStatus
+from rostra.common.model.topics import NODE_ENTRY_KEY, node_service_key
+from rostra.local.spellings import catalog_key
+
+
+def owner_of(check: Check) -> str:
+    return catalog_key(node_service_key(check.service_id)) if check.service_id else NODE_ENTRY_KEY
+
+
+class WriteOrder:
+    """Tracks the due changes that others must follow."""
+
+    def __init__(self) -> None:
+        self._checks_there: dict[str, Check] = {}
+        """The checks in the catalog. While the result of a write is unknown, the worse of its two possible states."""
+        self._urgent: dict[str, dict[str, None]] = {}
+        """The keys of the due services and new failures, by owner."""
+        self._owners: dict[str, str] = {}
+        """The owner of each key in ``_urgent``."""
+        self._urgent_since: dict[str, float] = {}
+        """Since when each owner has been in ``_urgent``."""
+        self._changed_at: dict[str, float] = {}
+        """The time of the last change of each due key."""
+
+    def compared(self, there: Mapping[str, object], unknown: Mapping[str, None]) -> None:
+        """Takes the entries of the catalog, and the keys whose entries may differ from them."""
+        self._checks_there = {key: check for key, check in self._checks_there.items() if key in unknown}
+        for key, value in there.items():
+            self.maybe_written(key, value)
+
+    def written(self, key: str, value: object) -> None:
+        """Records that the catalog has ``value`` now; None: nothing."""
+        self._checks_there.pop(key, None)
+        self.maybe_written(key, value)
+
+    def maybe_written(self, key: str, value: object) -> None:
+        """Records a write whose result is unknown."""
+        old = self._checks_there.get(key)
+        if isinstance(value, Check) and (old is None or value.status.severity >= old.status.severity):
+            self._checks_there[key] = value
+
+    def follow(self, key: str, here: object, there: object, now: float, *, is_due: bool) -> None:
+        """Takes the entries of this node and the catalog. ``there`` is None if it is missing or unknown."""
+        if is_due:
+            self._changed_at[key] = now
+        else:
+            self._changed_at.pop(key, None)
+        owner = _owner_if_urgent(key, here, there) if is_due else None
+        former = self._owners.get(key)
+        if owner == former:
+            return
+        if former is not None:
+            del self._owners[key], self._urgent[former][key]
+            if not self._urgent[former]:
+                del self._urgent[former], self._urgent_since[former]
+        if owner is not None:
+            self._owners[key] = owner
+            self._urgent.setdefault(owner, {})[key] = None
+            self._urgent_since.setdefault(owner, now)
+
+    def checks_of(self, service_id: str) -> list[str]:
+        """Returns the keys of the checks that the catalog removes with the service."""
+        folded = service_id.lower()
+        return [key for key, check in self._checks_there.items() if check.service_id.lower() == folded]
+
+    def before_service(self) -> list[str]:
+        """Returns the keys to write before a service is registered."""
+        return list(self._urgent.get(NODE_ENTRY_KEY, ()))
+
+    def before_check(self, key: str, here: object) -> list[str]:
+        """Returns the keys to write before ``here`` replaces a check in the catalog; None removes it."""
+        old = self._checks_there.get(key)
+        if old is None or _covers(here, old):
+            return []
+        if not old.service_id:
+            changed_at = self._changed_at.get(key, math.inf)
+            return [each for each, owner in self._owners.items() if self._urgent_since[owner] <= changed_at]
+        return [*self.before_service(), *self._urgent.get(owner_of(old), ())]
+
+
+def _owner_if_urgent(key: str, here: object, there: object) -> str | None:
+    if key.startswith("service"):
+        return key
+    if isinstance(here, Check) and here.status is not HealthStatus.PASSING and not _covers(there, here):
+        return owner_of(here)
+    return None
+
+
+def _covers(entry: object, check: Check) -> bool:
+    """Whether ``entry`` is a check of the same owner, whose status is at least as bad."""
+    return isinstance(entry, Check) and entry.status.severity >= check.status.severity and owner_of(entry) == owner_of(check)
