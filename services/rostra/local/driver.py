@@ -66,6 +66,7 @@ class LocalDriver:
         results: KeptResults | None = None,
         writes: LateWrites | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
+        has_left: Callable[[], bool] = lambda: False,
     ) -> None:
         self.state = state
         self._ttl_states = ttl_states
@@ -83,6 +84,7 @@ class LocalDriver:
             population=population,
             before_repair=before_repair,
             tag_file=tag_file,
+            has_left=has_left,
         )
         self._credentials = CredentialRules(tokens)
         self._runs = CheckRuns(

@@ -80,7 +80,8 @@ class _Holder(NamedTuple):
 
 class Push:
     """Syncs ``state`` to the catalog. ``synced`` is True after the first complete sync; entries that the catalog refuses do not count.
-    ``population`` returns the number of agents; 0: unknown."""
+    ``population`` returns the number of agents; 0: unknown. Nothing is sent once ``has_left`` is true, because any registration would
+    add the node again."""
 
     def __init__(
         self,
@@ -94,6 +95,7 @@ class Push:
         population: Callable[[], int] = lambda: 0,
         tag_file: TagFile | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
+        has_left: Callable[[], bool] = lambda: False,
     ) -> None:
         self.synced = False
         self._state = state
@@ -110,6 +112,7 @@ class Push:
         self._compare_at = 0.0
         self._population = population
         self._before_repair = before_repair
+        self._has_left = has_left
         self._heard_at = -math.inf
         self._is_silent = False
         self._is_blind = False
@@ -173,7 +176,7 @@ class Push:
         """Returns when the catalog and this process's views of it have the current state of ``keys``, or when the catalog has refused
         them; after ``SYNC_WAIT_MAX_S`` at the latest. If the catalog did not answer at all in that time, later calls return at once until
         a leader is known again. ``verifies``: also restores the entries that another client has changed or removed."""
-        if self._refusal.lasts or (self._is_silent and not self._reader.contact.known_leader):
+        if self._has_left() or self._refusal.lasts or (self._is_silent and not self._reader.contact.known_leader):
             return
         loop = asyncio.get_running_loop()
         started = loop.time()
@@ -275,7 +278,7 @@ class Push:
 
     async def _keep_in_line(self) -> None:
         loop = asyncio.get_running_loop()
-        while True:
+        while not self._has_left():
             self._news.clear()
             try:
                 compares = self._compare_at <= loop.time()
@@ -306,6 +309,7 @@ class Push:
                     await self._news.wait()
             except TimeoutError:
                 continue
+        self._callers.settle(self._callers.keys())
 
     async def _wait_for_node(self, conflict: Conflict, loop: asyncio.AbstractEventLoop) -> None:
         """Pauses all writes, until the next try or until the entry changes. Then everything is compared, and sent at once."""
@@ -365,7 +369,7 @@ class Push:
         refusals: list[RostraError] = []
         if due and due[0] == NODE_ENTRY_KEY:  # on its own, first: any other command would register the node again
             refusals += await self._push_some(list(self._difference.steps([due.popleft()])), loop)
-        while due:
+        while due and not self._has_left():
             steps = self._difference.steps(chain(self._callers.keys(), _taken_from(due)))
             refusals += await self._push_some(list(islice(steps, AT_ONCE)), loop)
         return refusals

@@ -104,6 +104,7 @@ class LocalRole:
             reader=reader,
             population=population,
             before_repair=before_repair,
+            has_left=has_left,
             writer=WatchedWriter(writer, callers, self.rights_changed) if callers is not None else writer,
             rng=rng,
             check_update_interval_s=settings.check_update_interval_s,

@@ -90,3 +90,12 @@ async def test_a_new_registration_and_a_heartbeat_read_nothing(life):
     await life.driver.change(lambda state, now: state.register_service(Service("db", "db"), [ttl("db")], now=now))
     await life.driver.update_ttl("own", HealthStatus.CRITICAL, "")
     assert life.cluster.reads == reads
+
+
+async def test_a_node_that_is_leaving_does_not_register_itself_again(life):
+    life.driver._push._has_left = lambda: True
+    life.cluster.load(SmallCatalog())
+    await life.driver.update_ttl("own", HealthStatus.PASSING, "")
+    await life.driver.change(register)
+    await skip(100.0)
+    assert life.cluster.written == []
