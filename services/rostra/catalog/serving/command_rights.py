@@ -227,7 +227,7 @@ class _Rights:
         """Refuses the command if a rule denies the service. The default policy does not count."""
         service = self._store.services.get((fold(node), fold(service_id)))
         if service is not None:
-            decision = self._caller.permissions[Resource.SERVICE].decide(service.name)
+            decision = self._caller.permissions.decide_write(Resource.SERVICE, service.name)
             if decision.rule is not None and decision.level is Level.DENY:
                 self._require_stored(Resource.SERVICE, service.name)
 
@@ -240,6 +240,9 @@ class _Rights:
         """A query without a name needs no right: only those who know its ID can change it. The template for all names needs every right."""
         if query.name:
             self._require(Resource.QUERY, query.name)
+            if query.is_template and (denial := self._caller.permissions.denial_below(Resource.QUERY, query.name)):
+                # The template would answer for the denied names too.
+                (self._require_all if denial.is_prefix else self._require)(Resource.QUERY, denial.name)
         elif query.is_template:
             self._require_all(Resource.QUERY, "")
 

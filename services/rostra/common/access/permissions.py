@@ -4,6 +4,7 @@
 2. A rule for the exact name decides. If there is none, the rule with the longest matching prefix does. Prefixes are plain text, not paths.
 3. If several rules have the same name and form, deny beats write, write beats list, and list beats read.
 4. If no rule matches, the default policy decides. It never grants access to ``acl``.
+5. The catalog finds nodes, services and queries in any letter case. So to write one, the rules must also allow it when case is ignored.
 
 Rules for services also decide about intentions, by their destination. If no rule with the name sets ``intentions``, the level of the
 service counts, but grants at most read.
@@ -12,7 +13,7 @@ service counts, but grants at most read.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
@@ -27,6 +28,8 @@ MAX_RULES: Final = 16_384
 """Most rules of all policies of a token together."""
 _STRONGEST_FIRST: Final = (Level.DENY, Level.WRITE, Level.LIST, Level.READ)
 _IN_CATALOG: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.QUERY, Resource.SERVICE, Resource.SESSION)
+_CASELESS: Final = (Resource.NODE, Resource.QUERY, Resource.SERVICE, Resource.SESSION)
+_WRITE: Final = Level.WRITE
 
 
 class Policy(Struct, frozen=True):
@@ -40,7 +43,7 @@ class Policy(Struct, frozen=True):
 class Permissions:
     """What a token may do in one datacenter. Immutable. ``writes_catalog``: it may write everything in the catalog."""
 
-    __slots__ = ("_listable_set", "_scopes", "_visible_sets", "writes_catalog")
+    __slots__ = ("_caseless", "_listable_set", "_scopes", "_visible_sets", "writes_catalog")
 
     def __init__(self, policies: Iterable[Policy], *, datacenter: str, default: Level) -> None:
         """``default`` is the default policy: ``Level.DENY``, or ``Level.WRITE`` for "allow". Raises ``BadRequest`` if the policies have
@@ -63,6 +66,12 @@ class Permissions:
         self._scopes = {
             resource: Scope(named, Decision(Level.DENY if resource is Resource.ACL else default)) for resource, named in merged.items()
         }
+        self._caseless = {
+            resource: _without_case(merged[resource])
+            for resource in _CASELESS
+            if any(name and decision.level < _WRITE for (name, _), decision in merged[resource].items())
+        }
+        """The decisions about folded names, for the resources with a rule that another spelling could evade."""
         self.writes_catalog = all(self._scopes[resource].allows_all("", Level.WRITE) for resource in _IN_CATALOG)
 
     def __getitem__(self, resource: Resource) -> Scope:
@@ -71,11 +80,28 @@ class Permissions:
 
     def allows(self, resource: Resource, level: Level, name: str = "") -> bool:
         """Whether ``level`` is granted on this name. A whole resource, such as ``operator``, has no names."""
+        if level is _WRITE and resource in self._caseless:
+            return self.decide_write(resource, name).level is _WRITE
         return self._scopes[resource].allows(name, level)
+
+    def decide_write(self, resource: Resource, name: str) -> Decision:
+        """Explains whether this name may be written. A rule for another spelling can forbid that, but grants nothing."""
+        decision = self._scopes[resource].decide(name)
+        if (caseless := self._caseless.get(resource)) is not None:
+            other = caseless.decide(name.casefold())
+            if other.level < decision.level or (other.level is Level.DENY and decision.rule is None):
+                return other
+        return decision
+
+    def denial_below(self, resource: Resource, prefix: str) -> Rule | None:
+        """Returns a deny rule whose name begins with ``prefix`` in any letter case, if there is one."""
+        caseless, prefix = self._caseless.get(resource), prefix.casefold()
+        rules = () if caseless is None else caseless.rules_below(prefix)
+        return next((rule for rule in rules if rule.level is Level.DENY and rule.name.casefold().startswith(prefix)), None)
 
     def digest(self) -> str:
         """Names everything that is granted. Two digests are equal if and only if the permissions decide every question alike, whatever
-        their rules are. Computed at each call, so keep it."""
+        their rules are, apart from other spellings of a name. Computed at each call, so keep it."""
         return self._digest(Resource, Level.WRITE)
 
     def visible_set(self, *resources: Resource) -> str:
@@ -101,6 +127,14 @@ class Permissions:
 def _strongest(same: Iterable[Decision]) -> Decision:
     """Decides between rules with the same name and form."""
     return min(same, key=lambda decision: _STRONGEST_FIRST.index(decision.level))
+
+
+def _without_case(rules: Mapping[tuple[str, bool], Decision]) -> Scope:
+    """Decides about folded names; a name without a rule is allowed. Unlike ``lower``, ``casefold`` maps a prefix to a prefix."""
+    folded: dict[tuple[str, bool], list[Decision]] = {}
+    for (name, is_prefix), decision in rules.items():
+        folded.setdefault((name.casefold(), is_prefix), []).append(decision)
+    return Scope({key: _strongest(same) for key, same in folded.items()}, Decision(_WRITE))
 
 
 def _about_intentions(same: Sequence[Decision]) -> Decision:

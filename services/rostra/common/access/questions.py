@@ -37,6 +37,8 @@ class Question(Struct, frozen=True):
         """For a prefix, the verdict has the lowest level of all names."""
         scope = permissions[self.resource]
         decision = (scope.highest if self.is_any else scope.lowest if self.is_prefix else scope.decide)(self.name)
+        if self.level is decision.level is Level.WRITE and not (self.is_any or self.is_prefix):
+            decision = permissions.decide_write(self.resource, self.name)
         rule, line = ("", 0) if decision.rule is None else (str(decision.rule), decision.rule.line)
         return Verdict(decision.level >= self.level, decision.level, decision.policy, rule, line)
 

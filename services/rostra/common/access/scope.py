@@ -56,6 +56,10 @@ class Scope:
         """Explains what is granted on at least one name that begins with ``prefix``."""
         return max(self._decisions[self._below(prefix)], key=attrgetter("level"))
 
+    def rules_below(self, prefix: str) -> list[Rule]:
+        """Returns the rules that decide about a name that begins with ``prefix``."""
+        return [decision.rule for decision in self._decisions[self._below(prefix)] if decision.rule is not None]
+
     def summary(self, highest: Level) -> tuple[tuple[str, int], ...]:
         """Returns the first name and the level of each range of names. Levels above ``highest`` count as ``highest``. Scopes that decide
         alike have the same summary, whatever their rules are."""
