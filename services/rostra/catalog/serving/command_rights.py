@@ -21,7 +21,7 @@ from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, NoteMember, RemoveAccess, SetAccess, SetSecrets
 from rostra.common.model.autopilot import AutopilotChange
-from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
+from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, HealthStatus, Node, Registration, RestorePart, Service
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import (
@@ -154,6 +154,8 @@ class _Rights:
             self.was_asked = True  # the first attempt removed the record, and with it the name of its service
         elif service is None or self._caller.permissions.allows(Resource.NODE, WRITE, self._known_name(command.node)):
             self._require_on_node(Resource.NODE, command.node)
+            if check is not None and check.status is not HealthStatus.PASSING:  # without it, the instance is healthier
+                self._obey_deny(command.node, check.service_id)
         else:
             self._require_stored(Resource.SERVICE, service.name, (Resource.NODE, command.node))
 

@@ -7,12 +7,13 @@ from rostra.catalog.serving.command_rights import check_command
 from rostra.common.access.caller import ReportingCaller
 from rostra.common.access.questions import parse_question
 from rostra.common.agent_api.guard import Guard
-from rostra.common.model.catalog import Deregistration, Node
-from rostra.common.model.keys import CatalogVerb, NodeOperation, ServiceOperation, Transaction
+from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node
+from rostra.common.model.changes import CommandGroup
+from rostra.common.model.keys import CatalogVerb, CheckOperation, NodeOperation, ServiceOperation, Transaction
 from rostra.common.model.queries import RemoveQuery
 from rostra.errors import PermissionDenied
 
-from ..helpers import ID_1, Book, registration, service, session, set_query
+from ..helpers import ID_1, Book, check, registration, service, session, set_query
 from .callers import EVERYTHING, caller
 
 
@@ -88,3 +89,18 @@ def test_records_from_before_the_rule_can_be_removed():
     rules = EVERYTHING + rule('service "db"') + rule('query "db"')
     assert is_allowed(Deregistration("a", "DB"), rules, book)
     assert is_allowed(RemoveQuery(ID_1), rules, book)
+
+
+@pytest.mark.parametrize("status", [HealthStatus.PASSING, HealthStatus.WARNING, HealthStatus.CRITICAL])
+@pytest.mark.parametrize("subject", ['service "pay"', 'service_prefix "P"'])
+def test_the_token_of_a_node_cannot_remove_the_failure_of_a_denied_service(status, subject):
+    book, of_node = Book(), rule('node "a"', "write")
+    book.ok(registration("a", service=service("pay"), checks=(check("up", status, service_id="pay"), check("disk", status))))
+    single = Deregistration("a", check_id="UP")
+    deletions = [Transaction((CheckOperation(verb, Check("a", "up", "")),)) for verb in (CatalogVerb.DELETE, CatalogVerb.DELETE_CAS)]
+    for removal in (single, CommandGroup((single,)), *deletions):
+        assert is_allowed(removal, of_node + rule(subject), book) == (status is HealthStatus.PASSING)
+        assert is_allowed(removal, of_node, book)
+        assert is_allowed(removal, of_node + rule(subject, "read"), book)
+    for removal in (Deregistration("a"), Deregistration("a", "pay"), Deregistration("a", check_id="disk")):
+        assert is_allowed(removal, of_node + rule(subject), book)
