@@ -24,7 +24,7 @@ from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.common.model.catalog import Node
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.links import printable
-from rostra.common.model.topics import ACCESS_TOPIC, Topic, TopicKind
+from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.model.virtual_nodes import MAX_CARRIED, VIRTUAL_PREFIX, virtual_node
 from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.role_clients.calls import OneServer
@@ -161,7 +161,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         with suppress(TimeoutError):
             async with asyncio.timeout(messages.requested_wait_s(request.wait_for_service)):
                 while await read() == known:
-                    await self._driver.publications.changed((Topic(TopicKind.SERVICE, known.name), ACCESS_TOPIC))
+                    await self._reads.changed(Topic(TopicKind.SERVICE, known.name))
         return agent_pb2.WaitForLocalServiceResponse(service=await read())
 
 

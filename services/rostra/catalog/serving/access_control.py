@@ -31,6 +31,8 @@ from rostra.errors import UNKNOWN_TOKEN, NotReady, NotServed, UnknownToken
 log = logging.getLogger("rostra.access")
 
 RESTORING: Final = "the server is still restoring the backup of -init-from"
+RECHECK_S: Final = 10.0
+"""Longest time between two checks of an expiring token in a call that waits. The wall clock may step meanwhile."""
 MAX_CALLERS: Final = 65_536
 """Most tokens whose callers are kept until a record of access control changes."""
 
@@ -157,6 +159,14 @@ class AccessControl:
         caller.name = token.name
         self._callers[secret] = (caller, token.expiration_time_ns)
         return caller
+
+    def recheck_in_s(self) -> float | None:
+        """Returns when to check the token of the present task again, although no record changes. None if it never expires."""
+        token = self._state().store.access.tokens.find(digest(TOKEN.get() or ANONYMOUS_SECRET)) if self.is_on else None
+        if token is None or not token.expiration_time_ns:
+            return None
+        left_s = (token.expiration_time_ns - self.clock_ns()) / 1e9
+        return min(abs(left_s) + 0.001, RECHECK_S)  # also soon after the expiry, which the last check may have just missed
 
     def grants_now(self, secret_digest: bytes) -> TokenGrants | None:
         """What the token with this digest may do. None if it is unknown or has expired. Raises ``NotReady`` if one of its policies is long

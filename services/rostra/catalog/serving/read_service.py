@@ -81,10 +81,16 @@ class FreshReads:
                         await self._access.caller()  # a token that is unknown or was deleted is refused now, not after minutes
                         if index() > seen:
                             break
-                        await self._driver.publications.changed((*topics(), ACCESS_TOPIC))
+                        await self.changed(*topics())
             except TimeoutError:
                 await self.wait(consistency, timeout_s)
         return self.meta(index(), consistency)
+
+    async def changed(self, *topics: Topic) -> None:
+        """Waits until one of the topics or the caller's permissions may have changed. An expired token is removed only later."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._access.recheck_in_s()):
+                await self._driver.publications.changed((*topics, ACCESS_TOPIC))
 
     @asynccontextmanager
     async def waking(self, event: asyncio.Event, *topics: Topic) -> AsyncIterator[None]:
@@ -93,7 +99,7 @@ class FreshReads:
         async def wake() -> None:
             while True:
                 event.set()
-                await self._driver.publications.changed((*topics, ACCESS_TOPIC))
+                await self.changed(*topics)
 
         forget = self._leadership.listen(event.set)
         try:

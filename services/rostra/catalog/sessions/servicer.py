@@ -33,7 +33,7 @@ from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.proto_keys import session_from_proto, session_to_proto
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
-from rostra.common.model.topics import ACCESS_TOPIC, SESSIONS_TOPIC, Topic, TopicKind
+from rostra.common.model.topics import SESSIONS_TOPIC, Topic, TopicKind
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.role_clients.streams import milliseconds
@@ -184,13 +184,13 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             await self._commands.write(DestroySession((await creation)[0].id))
 
     async def _end_without_right(self, candidate: Candidate, commands: Sequence[Command]) -> None:
-        """Ends the candidate when its token is deleted, or may no longer propose the commands."""
+        """Ends the candidate when its token is deleted, expires, or may no longer propose the commands."""
         try:
             while True:
                 caller = await self._access.caller()
                 for command in commands:
                     check_command(command, caller, self._state.store)
-                await self._driver.publications.changed((ACCESS_TOPIC,))
+                await self._reads.changed()
         except RostraError as error:
             candidate.leave(error)
 
