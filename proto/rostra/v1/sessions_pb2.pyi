@@ -92,7 +92,7 @@ class Session(_message.Message):
 
     @_builtins.property
     def checks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """IDs from the old field Checks of Consul's API, if the client used it."""
+        """IDs from the old field Checks of Consul's API, if the client used it. A new session also gets them in node_checks."""
 
     def __init__(
         self,
@@ -460,7 +460,7 @@ class ElectRequest(_message.Message):
 
     @_builtins.property
     def session(self) -> Global___Session:
-        """The session to create; it ends with the stream. Its default time to live is 15 s. Absent: the same, with a lock delay of 15 s."""
+        """The session to create; it ends with the stream. An empty or zero TTL means 15 s. Absent: the same, with a lock delay of 15 s."""
 
     def __init__(
         self,

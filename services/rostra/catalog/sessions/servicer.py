@@ -32,7 +32,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.proto_keys import session_from_proto, session_to_proto
-from rostra.common.model.sessions import CreateSession, DestroySession, Session
+from rostra.common.model.sessions import CreateSession, DestroySession, Session, has_ttl, with_bound_checks
 from rostra.common.model.topics import SESSIONS_TOPIC, Topic, TopicKind
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
@@ -206,14 +206,14 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         """Validates the TTL, and returns the session with the ID that belongs to the request."""
         self._check_ttl(session.ttl)
         new_id = uuid.uuid5(uuid.NAMESPACE_OID, request_id.hex()) if request_id else uuid.uuid4()
-        return replace(session, id=str(new_id), create_index=0, modify_index=0)
+        return replace(with_bound_checks(session), id=str(new_id), create_index=0, modify_index=0)
 
     async def _create(self, session: Session, header: common_pb2.RequestHeader) -> tuple[Session, int]:
         """Begins a session with a new ID. A repeated request gets the same ID. Without a node, the session is bound to this server, which
         the caller depends on anyway."""
         session = self.new_session(session, header.request_id)
         if not session.node:
-            session = replace(session, node=self._node, node_checks=(SERF_HEALTH,))
+            session = replace(session, node=self._node, node_checks=tuple(dict.fromkeys((SERF_HEALTH, *session.node_checks))))
         if self._awaits_member(session):
             await self._writes.check(CreateSession(session), header)
             await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
@@ -246,7 +246,8 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             session = session_from_proto(request.session)
         else:
             session = Session("", "", f"election of {request.key.decode(errors='replace')}")
-        return session if session.ttl else replace(session, ttl=ELECTION_TTL)
+        self._check_ttl(session.ttl)
+        return session if has_ttl(session) else replace(session, ttl=ELECTION_TTL)
 
     def _renew_there(self, session_id: str, channel: aio.Channel) -> Awaitable[tuple[Session, float | None]]:
         return SessionClient(OneServer(channel, self._to_leader)).renew(session_id, RENEW_S)

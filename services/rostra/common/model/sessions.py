@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.durations import parse_duration
 
@@ -18,7 +19,7 @@ class SessionBehavior(enum.Enum):
 
 class Session(Struct, frozen=True, gc=False):
     """A session on ``node``. It ends when a check in ``node_checks`` or ``service_checks`` is critical or removed. ``ttl`` is as the client
-    wrote it. ``checks`` is only shown: it has the IDs from the old field of Consul's API."""
+    wrote it. ``checks`` has the IDs from the old field of Consul's API; see ``with_bound_checks``."""
 
     id: str
     node: str
@@ -46,6 +47,12 @@ class DestroySession(Struct, frozen=True):
     """Ends a session. An unknown one is ignored."""
 
     id: str
+
+
+def with_bound_checks(session: Session) -> Session:
+    """Returns the session with its ``checks`` among the ``node_checks``. The state machine only stores ``checks``."""
+    bound = {*session.node_checks, *session.service_checks}
+    return replace(session, node_checks=(*session.node_checks, *(check for check in session.checks if check not in bound)))
 
 
 def has_ttl(session: Session) -> bool:

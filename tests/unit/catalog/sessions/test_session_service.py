@@ -10,7 +10,7 @@ import pytest
 from grpc import aio
 
 from rostra.catalog.sessions import servicer
-from rostra.common.model.catalog import SERF_HEALTH
+from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.sessions import Session
 from rostra.common.rpc.status import error_from_rpc
@@ -21,7 +21,7 @@ from tests.support.virtual_time import skip, stopped_clock
 
 from ..conftest import World
 from ..fake_consensus_servicer import IDENTITY
-from ..helpers import alive, member, registration
+from ..helpers import alive, check, member, registration
 
 TTL = "10s"
 
@@ -322,3 +322,36 @@ async def test_an_election_needs_a_key(ready: World) -> None:
     with pytest.raises(aio.AioRpcError, match="Missing key name"):
         await call.read()
     assert await ids(ready) == []
+
+
+@pytest.mark.parametrize(
+    "wanted",
+    [
+        Session("", IDENTITY.name, checks=("app",)),
+        Session("", IDENTITY.name, checks=("app",), node_checks=(SERF_HEALTH,)),
+        Session("", "", checks=("app",)),
+        Session("", "", node_checks=("app",)),
+    ],
+)
+async def test_a_session_depends_on_every_check_that_it_names(near: World, wanted: Session) -> None:
+    near.consensus.lead(1, here=False)
+    await near.client.register(registration(IDENTITY.name, checks=(*alive(), check("app"))))
+    await near.sessions.create(wanted)
+    await near.client.register(registration(IDENTITY.name, checks=(check("app", HealthStatus.CRITICAL),)))
+    assert await ids(near) == []
+    with pytest.raises(BadRequest, match="critical"):
+        await near.sessions.create(wanted)
+
+
+@pytest.mark.parametrize("ttl", ["", "0", "0s", "0h0m", "-0s"])
+async def test_an_election_with_a_zero_ttl_has_the_default(near: World, ttl: str) -> None:
+    request = sessions_pb2.ElectRequest(key=b"leader", session={"ttl": ttl})
+    assert near.role.sessions_servicer._session_for(request).ttl == servicer.ELECTION_TTL
+
+
+@pytest.mark.parametrize("ttl", ["-1s", "1ns", "soon"])
+async def test_an_election_with_an_invalid_ttl_is_refused(near: World, ttl: str) -> None:
+    call = SessionServiceStub(near.channel).Elect()
+    await call.write(sessions_pb2.ElectRequest(key=b"leader", session={"ttl": ttl}))
+    with pytest.raises(aio.AioRpcError, match="Invalid Session TTL"):
+        await call.read()

@@ -76,7 +76,7 @@ def new_session(body: bytes, agent_node: str) -> Session:
 def _checks(wish: SessionBody) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """The checks of the node that the session depends on, and the value of the old field ``Checks`` to show.
 
-    Without ``NodeChecks``, the checks in the old field count, and serfHealth too. An empty list in one of the two means no check.
+    Without ``NodeChecks``, serfHealth counts. An empty list in one of the two means no check. The catalog binds the old field too.
     """
     if wish.checks is UNSET:
         return (SERF_HEALTH,) if wish.node_checks is UNSET else tuple(wish.node_checks), ()
