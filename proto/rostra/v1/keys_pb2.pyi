@@ -251,8 +251,11 @@ class NodeOperation(_message.Message):
 
     VERB_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
+    NAME_FIRST_FIELD_NUMBER: _builtins.int
     verb: Global___CatalogVerb.ValueType
     """What to do."""
+    name_first: _builtins.bool
+    """Only for the Raft log; a client's value is ignored. The node is found by its name first, and by its ID only if no node has the name."""
     @_builtins.property
     def node(self) -> _catalog_pb2.Node:
         """The node."""
@@ -262,10 +265,11 @@ class NodeOperation(_message.Message):
         *,
         verb: Global___CatalogVerb.ValueType = ...,
         node: _catalog_pb2.Node | None = ...,
+        name_first: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "verb", b"verb"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name_first", b"name_first", "node", b"node", "verb", b"verb"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -52,6 +52,7 @@ from rostra.catalog.driver.duplicate_ids import Sender, refuse_duplicate_id
 from rostra.catalog.driver.kept_results import with_kept_results
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.log_time import LogTimeKeeper
+from rostra.catalog.driver.node_operations import without_name_first
 from rostra.catalog.driver.read_rounds import ReadRounds
 from rostra.catalog.kv.key_names import check_new_names
 from rostra.catalog.kv.servicer import KeyValueServicer
@@ -222,6 +223,7 @@ class CatalogRole:
             rng=rng,
             admit=self._admit,
             complete=lambda registration: with_kept_results(registration, self.driver.state.store),
+            downgrade=lambda command: without_name_first(command, self.driver.state.store),
             admits_author=self._authors.admits,
         )
         self.reads = ReadRounds(

@@ -83,8 +83,8 @@ def _run_one(store: Store, moment: Moment, operation: Operation, room: _Room) ->
                 written = write_key(store, moment, operation)
                 return () if written is None else (room.take(_without_value(written)),)
             return [room.take(record) for record in _read_key(store, operation)]
-        case NodeOperation(verb, node):
-            return _run_node(store, moment.index, verb, node)
+        case NodeOperation():
+            return _run_node(store, moment.index, operation)
         case ServiceOperation(verb, node_name, service):
             return _run_service(store, moment.index, verb, node_name, service)
         case CheckOperation(verb, check):
@@ -134,10 +134,19 @@ def _without_value(record: KeyValue) -> KeyValue:
 # --- the catalog ---
 
 
-def _run_node(store: Store, index: int, verb: CatalogVerb, node: Node) -> Sequence[Node]:
+def node_of(store: Store, operation: NodeOperation) -> Node | None:
+    """Returns the stored node that the operation reads, compares or deletes."""
+    named = store.nodes.get(fold(operation.node.name))
+    if not operation.node.id or (operation.name_first and named is not None):
+        return named
+    return store.node_with_id(operation.node.id)
+
+
+def _run_node(store: Store, index: int, operation: NodeOperation) -> Sequence[Node]:
+    verb, node = operation.verb, operation.node
     if not node.name and not node.id:
         raise BadRequest("Must provide node", field="Node")
-    old = without_coordinate(store.node_with_id(node.id)) if node.id else store.node(fold(node.name))
+    old = without_coordinate(node_of(store, operation))
     if _must_write(verb, old, node, f'node "{node.name or node.id}"'):
         register_node(store, index, node)
         old = store.node(fold(node.name))

@@ -2,6 +2,7 @@
 
 ``duplicate_ids``   refuses a write that takes the name or the ID of another machine, before it is in the log
 ``kept_results``    puts a runner's result into the registration of an unchanged check, before it is in the log
+``node_operations`` makes a transaction's writes find a node by its name, before they are in the log
 ``command_writer``  proposes commands to consensus, and answers them when this catalog has applied them
 ``author_gate``     whether commands get their author
 ``driver``          receives committed entries from consensus and applies them; ``discarded`` frees old keys

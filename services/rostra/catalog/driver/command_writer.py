@@ -100,7 +100,8 @@ class CommandWriter:
 
     ``results`` returns the remembered outcomes. ``patience_s`` returns how long to wait for a leader, given the hold time.
     ``admit`` raises an error for a command that must not be proposed. ``admits_author``: whether the log gets the author of a write.
-    ``complete`` fills in a registration from the present state."""
+    ``complete`` fills in a registration from the present state. ``downgrade`` returns a command that has the same effect on the present
+    state, at a lower level if there is one."""
 
     def __init__(
         self,
@@ -113,7 +114,9 @@ class CommandWriter:
         admit: Callable[[Command, Author], None],
         admits_author: Callable[[Author], bool] = lambda author: False,
         complete: Callable[[Registration], Registration] = lambda registration: registration,
+        downgrade: Callable[[Command], Command] = lambda command: command,
     ) -> None:
+        self._downgrade = downgrade
         self._complete = complete
         self._admits_author = admits_author
         self._consensus = consensus
@@ -378,13 +381,19 @@ class CommandWriter:
                 self._fail(write, _final_error(write, error))
 
     def _take_older_form(self, write: _Write, refusal: Unsupported) -> bool:
-        """Replaces the command by its older form without an author, if that needs a lower level. Returns whether it did."""
+        """Replaces the command by an equivalent, or else by its older form without an author. Returns whether that lowered the level."""
+        if (equivalent := self._downgrade(write.encoded.command)) != write.encoded.command:
+            encoded, author = encode_command(equivalent, write.request_id), write.encoded.author
+            return self._take_if_lower(write, encoded if author is UNKNOWN else with_author(encoded, author))
         older = encode_command(older_form(write.encoded.command), write.request_id)
-        if older.level >= write.encoded.level:
-            return False
-        if older.command != write.encoded.command and self._warned_about != str(refusal):
+        if older.level < write.encoded.level and older.command != write.encoded.command and self._warned_about != str(refusal):
             self._warned_about = str(refusal)
             log.warning("Proxy, Connect and Locality are not stored until every server is upgraded", extra={"reason": refusal})
+        return self._take_if_lower(write, older)
+
+    def _take_if_lower(self, write: _Write, older: EncodedCommand) -> bool:
+        if older.level >= write.encoded.level:
+            return False
         self._by_data.pop(write.encoded.data, None)
         write.encoded = self._by_data[older.data] = older
         return True

@@ -15,6 +15,7 @@ from rostra.catalog.store.store import Store, fold
 from rostra.common.model.addresses import same_host
 from rostra.common.model.catalog import SERF_HEALTH, Deregistration, HealthStatus, Node, Registration
 from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.keys import CatalogVerb, NodeOperation, Transaction
 from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import Conflict
 
@@ -42,6 +43,10 @@ def refuse_duplicate_id(command: Command, sender: Sender, store: Store, named: N
         case CommandGroup():
             for part in command.commands:
                 refuse_duplicate_id(part, sender, store, named)
+        case Transaction():
+            for operation in command.operations:
+                if isinstance(operation, NodeOperation) and operation.verb in (CatalogVerb.SET, CatalogVerb.CAS):
+                    refuse_duplicate_id(Registration(operation.node), sender, store, named)
         case Registration(node=node) if node.id:
             holder = store.nodes.get(fold(node.name))
             if holder is not None and (holder.name, holder.id, holder.address) == (node.name, node.id, node.address):

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final
 
 from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.driver.node_operations import with_nodes_by_name
 from rostra.catalog.kv.versions import fill_page, prefix_message
 from rostra.catalog.selection.large import LargeReads
 from rostra.catalog.selection.small import MAX_ANSWER_BYTES, SmallReads
@@ -151,7 +152,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
 
     @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def Transact(self, request: keys_pb2.TransactRequest, context: Any) -> keys_pb2.TransactResponse:
-        transaction, header = _transaction(request.transaction), request.header
+        transaction, header = self._transaction(request.transaction), request.header
         only_reads = is_read_only(transaction)
         consistency = consistency_from_proto(request.consistency)
         caller = await self._reads.caller(header, consistency if only_reads else Consistency.DEFAULT)
@@ -174,7 +175,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     async def StreamTransaction(
         self, request: keys_pb2.StreamTransactionRequest, context: Any
     ) -> AsyncIterator[keys_pb2.StreamTransactionResponse]:
-        transaction = _transaction(request.transaction)
+        transaction = self._transaction(request.transaction)
         if not is_read_only(transaction):
             raise BadRequest("a transaction that writes needs Transact", field="transaction")
         await self._reads.wait(consistency_from_proto(request.consistency), timeout_s(request.header))
@@ -287,6 +288,11 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         finally:
             forget()
 
+    def _transaction(self, message: keys_pb2.Transaction) -> Transaction:
+        if (count := len(message.operations)) > MAX_OPERATIONS:
+            raise BadRequest(f"Transaction contains too many operations ({count} > {MAX_OPERATIONS})", field="operations")
+        return with_nodes_by_name(transaction_from_proto(message), self._state.store)
+
     def _position(self, scope: str, index: int) -> keys_pb2.WatchPosition:
         return keys_pb2.WatchPosition(cluster_id=scope, index=index, stamp=self._state.stamp_of(index))
 
@@ -318,12 +324,6 @@ def _fill_result(result: keys_pb2.KeyResult, found: FoundKey) -> None:
         fill_key_value(result.record, found.record)
     for record in found.listed:
         fill_key_value(result.listed.add(), record)
-
-
-def _transaction(message: keys_pb2.Transaction) -> Transaction:
-    if (count := len(message.operations)) > MAX_OPERATIONS:
-        raise BadRequest(f"Transaction contains too many operations ({count} > {MAX_OPERATIONS})", field="operations")
-    return transaction_from_proto(message)
 
 
 def _changes(

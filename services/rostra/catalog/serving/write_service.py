@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.command_writer import CommandWriter, Tell
+from rostra.catalog.driver.node_operations import with_nodes_by_name
 from rostra.catalog.serving.audit_log import CLIENT_LEFT
 from rostra.catalog.serving.command_rights import check_command
 from rostra.catalog.serving.idle_commands import is_idle
@@ -46,6 +47,8 @@ class ClientWrites:
         """The command to propose for the caller; None if no right covers it, which only ``answer`` can handle. Raises
         ``PermissionDenied``, also if the request is a repeated one: its ID is no right."""
         state = self._driver.state
+        if isinstance(command, Transaction):
+            command = with_nodes_by_name(command, state.store)
         is_covered = check_command(command, caller, state.store, is_repeated=state.results.repeats(request_id, command))
         return _discreet(command, caller) if is_covered else None
 

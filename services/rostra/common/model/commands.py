@@ -119,6 +119,7 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.RestoreTerms.revived": 5,
     "rostra.v1.Registration.session": 2,
     "rostra.v1.Session.owns_node": 2,
+    "rostra.v1.NodeOperation.name_first": 8,
     "rostra.v1.Node.locality": 3,
     "rostra.v1.Service.proxy_json": 3,
     "rostra.v1.Service.connect_native": 3,

@@ -97,6 +97,8 @@ class NodeOperation(Struct, frozen=True):
 
     verb: CatalogVerb
     node: Node
+    name_first: bool = False
+    """Whether the name finds the node before the ID does. The catalog sets it when it proposes the operation."""
 
 
 class ServiceOperation(Struct, frozen=True):

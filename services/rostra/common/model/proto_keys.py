@@ -98,8 +98,10 @@ def _operation_to_proto(operation: Operation) -> keys_pb2.Operation:
     match operation:
         case KeyOperation():
             return keys_pb2.Operation(key=key_operation_to_proto(operation))
-        case NodeOperation(verb, node):
-            return keys_pb2.Operation(node=keys_pb2.NodeOperation(verb=_CATALOG_VERBS[verb], node=node_to_proto(node)))
+        case NodeOperation(verb, node, name_first):
+            return keys_pb2.Operation(
+                node=keys_pb2.NodeOperation(verb=_CATALOG_VERBS[verb], node=node_to_proto(node), name_first=name_first)
+            )
         case ServiceOperation(verb, name, service):
             change = keys_pb2.ServiceOperation(verb=_CATALOG_VERBS[verb], node=name, service=service_to_proto(service))
             return keys_pb2.Operation(service=change)
@@ -112,7 +114,7 @@ def _operation_from_proto(message: keys_pb2.Operation) -> Operation:
         case "key":
             return key_operation_from_proto(message.key)
         case "node":
-            return NodeOperation(_catalog_verb(message.node.verb), node_from_proto(message.node.node))
+            return NodeOperation(_catalog_verb(message.node.verb), node_from_proto(message.node.node), message.node.name_first)
         case "service":
             change = message.service
             return ServiceOperation(_catalog_verb(change.verb), change.node, service_from_proto(change.service))

@@ -8,10 +8,9 @@ from msgspec.structs import asdict, fields, replace
 from rostra.catalog.backup import backup
 from rostra.catalog.cluster import reconcile
 from rostra.common.model.catalog import Node, Registration
-from rostra.common.model.commands import encode_command
+from rostra.common.model.commands import FIELD_LEVELS, encode_command
 from rostra.common.model.keys import CatalogVerb, Transaction
 from rostra.gateway.api.kv.transaction_requests import CheckBody, NodeBody, ServiceBody, parse_transaction
-from rostra.version import COMMAND_LEVEL
 
 from ..backup.restoring import file_of, parts_of
 from ..helpers import ID_1, Book, member
@@ -39,7 +38,11 @@ def given(record):
     return {name: value for name, value in asdict(record).items() if name not in SET_BY_CATALOG}
 
 
-@pytest.mark.parametrize("level", range(1, COMMAND_LEVEL + 1))
+RECORD_LEVEL = max(level for field, level in FIELD_LEVELS.items() if field != "rostra.v1.NodeOperation.name_first")
+"""The highest level of a record. A backup contains no operations."""
+
+
+@pytest.mark.parametrize("level", range(1, RECORD_LEVEL + 1))
 def test_a_restore_has_the_level_of_its_records(level, monkeypatch):
     book = Book()
     book.register("a")
