@@ -110,8 +110,9 @@ class HealthRows:
 
     def checks_on(self, node: str) -> list[Check]:
         """Those of the node of that folded name and of its services."""
-        checks = self._state().store.checks_on(node)
-        return checks if self._sees_all else [each for each in checks if sees_check(self._caller, each)]
+        store = self._state().store
+        checks = store.checks_on(node)
+        return checks if self._sees_all else [each for each in checks if sees_check(self._caller, each, store)]
 
     def _begin(self) -> CatalogState:
         """The present state. Forgets all rows if another store has replaced theirs."""

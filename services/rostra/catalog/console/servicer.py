@@ -43,12 +43,11 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
-from rostra.catalog.store.visibility import lists_key, sees_node
+from rostra.catalog.store.visibility import lists_key, sees_node, sees_session
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.members import Member
 from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
-from rostra.common.model.sessions import Session
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, keys_topic
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.time_slices import begin_request, in_slices
@@ -209,14 +208,10 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     async def ListLocks(self, request: console_pb2.ListLocksRequest, context: Any) -> console_pb2.ListLocksResponse:
         locks = LockList(request.query, request.after, request.limit)
         meta, caller = await self._read(request.header, request.read, (SESSIONS_TOPIC, keys_topic(b"")))
-
-        def sees_session(session: Session) -> bool:
-            return caller.allows(Resource.SESSION, Level.READ, session.node)
-
         store = self._state.store
         async for key in in_slices(store.keys.locks.between(b"", None), await begin_request()):
             if lists_key(caller, key):
-                locks.add(store, key, sees_session)
+                locks.add(store, key, lambda session: sees_session(caller, session, store))
         locked_since = self._state.changes.locked_since()
         return console_pb2.ListLocksResponse(
             meta=meta,

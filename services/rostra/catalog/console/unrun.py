@@ -76,7 +76,7 @@ class UnrunChecks:
     async def _scan(self, store: Store, caller: Caller) -> CountUnrunChecksResponse:
         answer, assignments = CountUnrunChecksResponse(), Assignments(store, caller)
         async for check in in_slices(list(store.runner_checks.values()), await begin_request()):
-            if not sees_check(caller, check):
+            if not sees_check(caller, check, store):
                 continue
             node = store.nodes.get(fold(check.node))
             if node is None or not (self._uses_runners or is_virtual(node)) or not (reason := assignments.why_not_run(node, check)):

@@ -80,7 +80,7 @@ class CatalogLists:
             return service_to_proto(service) if is_listed else None
 
         def shown_check(check: Check) -> catalog_pb2.Check | None:
-            return check_message(check, without_output=request.without_check_outputs) if sees_check(caller, check) else None
+            return check_message(check, without_output=request.without_check_outputs) if sees_check(caller, check, self._store()) else None
 
         answer = catalog_pb2.ListNodeServicesResponse(node=node_to_proto(node), meta=meta)
         page.count(answer.node)

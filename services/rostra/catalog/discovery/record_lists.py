@@ -128,13 +128,14 @@ class RecordLists:
                 page = _page(request, f"checks/state/{request.state}", parts=2)
                 stored = partial(Entries.checks_in, status=status)
         sieve, selection = _sieve(request, caller, Conditions.of(node_meta=request.node_meta.items()), wanted)
-        nodes = self._store().nodes
+        store = self._store()
+        node_of = store.nodes.finder(is_frozen=True) if request.node_meta and page.is_whole else store.nodes.get
         read = _Read(
             topic=topic,
             form=forms.WITHOUT_OUTPUTS[form] if request.without_check_outputs else form,
             page=page,
             stored=stored,
-            select=partial(sieve.checks, node_of=nodes.finder(is_frozen=True) if request.node_meta and page.is_whole else nodes.get),
+            select=partial(sieve.checks, node_of=node_of, store=store),
             selection=None if request.node_meta else selection,  # the metadata of a node can change while its checks do not
             node_name=attrgetter("node"),
         )

@@ -217,6 +217,11 @@ class Publications:
                 self._defer(topic, keys)
             else:
                 self._publish_changed(topic, keys)
+        while store.renamed:
+            topic, key = store.renamed.pop()
+            if (parts := self._topics.get(topic)) is not None:
+                parts.judge_again(key)
+                self._load_later(parts)
         if access is not None:
             self._publish(ACCESS_TOPIC, max(access.values()), ())
             self.on_access_change(max(access.values()), access.keys())

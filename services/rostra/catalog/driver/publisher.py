@@ -67,6 +67,8 @@ class _Watched:
 
     def __init__(self) -> None:
         self._listeners: dict[Callable[[], None], None] = {}  # in order: that of a set would differ from run to run
+        self.revision = 0
+        """Rises when the entries change without a new index. Every watcher then needs a snapshot."""
 
     @property
     def watched(self) -> bool:

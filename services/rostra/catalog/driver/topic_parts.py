@@ -16,7 +16,7 @@ from msgspec import Struct, field
 
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.driver.publisher import Audience, Encode, Feed, Publisher, Snapshot
-from rostra.catalog.store.topic_types import changed_key_entries, key_entries, topic_entries
+from rostra.catalog.store.topic_types import changed_key_entries, key_entries, topic_entries, topic_entry
 from rostra.catalog.store.topic_walks import in_key_order, is_large, walk
 from rostra.catalog.store.visibility import rules_below, sees_key, shows
 from rostra.common.access.caller import Caller
@@ -242,6 +242,22 @@ class TopicParts:
             part.hidden = {entry.key for entry, is_shown in zip(entries, shown, strict=True) if not is_shown}
             self._note_hidden(part)
             part.publisher.reset(index, (entry for entry in entries if entry.key not in part.hidden))
+
+    def judge_again(self, key: str) -> None:
+        """Follows a new name of the entry's node or service. Older servers do not raise the topic's index for that, so there can be no
+        delta. If the entry's visibility changes, the watchers of all parts get a snapshot."""
+        state = self._state()
+        entry = topic_entry(state.store, self.topic, key, state.topics.of(self.topic))
+        if self._whole is not None:
+            self._whole.listings.clear()  # they keep what each visible set has selected
+        if self._steps is not None:
+            self._meanwhile[key] = entry
+        members = [(part, audience, caller) for part in self._parts for audience, caller in part.members.items()]
+        if entry.value is None or all(shows(self.topic, entry, caller, state.store) != (key in part.hidden) for part, _, caller in members):
+            return
+        for _, audience, _ in members:
+            audience.revision += 1
+        self.reload()
 
     def _unload(self) -> None:
         self._stop_steps()

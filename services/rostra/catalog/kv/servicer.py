@@ -169,7 +169,8 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                     transaction, request_id=header.request_id, timeout_s=timeout_s(header), author=client_author(caller.accessor_id)
                 )
                 recording.outcome = CommandOutcome(index, None, result)
-        return keys_pb2.TransactResponse(result=transaction_result_to_proto(visible_result(result, caller)), index=index, may_hide=may_hide)
+        visible = visible_result(result, caller, self._state.store)
+        return keys_pb2.TransactResponse(result=transaction_result_to_proto(visible), index=index, may_hide=may_hide)
 
     @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def StreamTransaction(
@@ -188,7 +189,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         for number, part in enumerate(read_transaction_in_parts(self._state, without_clues(transaction, caller))):
             if number and time_slice.is_over():
                 await time_slice.next()
-            visible = visible_result(part, caller)
+            visible = visible_result(part, caller, self._state.store)
             if visible.results or visible.errors:  # empty parts would tell how many keys are hidden
                 is_empty = False
                 yield keys_pb2.StreamTransactionResponse(result=transaction_result_to_proto(visible), index=index, may_hide=may_hide)

@@ -103,7 +103,7 @@ class Selector:
         name = self._topic.name
         checks = store.capture_checks(STATES.get(name)) if name == ANY or name in STATES else iter(())
         if not self._joins_nodes:
-            return map(sieve.checks, cut(checks), repeat(store.node))
+            return map(sieve.checks, cut(checks), repeat(store.node), repeat(store))
         nodes = store.nodes.frozen()
 
         def look_at_nodes() -> Iterator[list[Check]]:
@@ -112,7 +112,7 @@ class Selector:
                 sieve.visible_nodes(page)
                 yield []
 
-        return chain(look_at_nodes(), map(sieve.checks, cut(checks), repeat(nodes.__getitem__)))
+        return chain(look_at_nodes(), map(sieve.checks, cut(checks), repeat(nodes.__getitem__), repeat(store)))
 
     def _instances(self, store: Store, sieve: Sieve) -> Iterator[list[ServiceInstance]]:
         selection = self._selection

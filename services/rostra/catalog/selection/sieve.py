@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from rostra.catalog.store.store import fold
+from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.visibility import sees_check, sees_node, sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
@@ -60,9 +60,9 @@ class Sieve:
                 found.append(replace(each, checks=tuple(checks)))
         return found
 
-    def checks(self, page: list[Check], node_of: Callable[[str], Node | None]) -> list[Check]:
+    def checks(self, page: list[Check], node_of: Callable[[str], Node | None], store: Store) -> list[Check]:
         """``node_of`` finds a node by its folded name. It is called only for conditions on nodes."""
-        page = self._visible(page, sees_check)
+        page = self._visible(page, lambda caller, check: sees_check(caller, check, store))
         if self._conditions.node_meta:
             admits = self._conditions.admits_node
             page = [check for check in page if (node := node_of(fold(check.node))) is not None and admits(node)]

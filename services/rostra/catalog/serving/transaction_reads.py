@@ -5,7 +5,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from rostra.catalog.store.visibility import sees_key, sees_node
+from rostra.catalog.store.store import Store
+from rostra.catalog.store.visibility import sees_check, sees_key, sees_node, service_name_of
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import Check, Node, Service
@@ -34,11 +35,11 @@ def without_clues(transaction: Transaction, caller: Caller) -> Transaction:
     return Transaction(tuple(_FIND_NOTHING if _is_blind(operation, caller) else operation for operation in transaction.operations))
 
 
-def visible_result(result: TransactionResult, caller: Caller) -> TransactionResult:
+def visible_result(result: TransactionResult, caller: Caller, store: Store) -> TransactionResult:
     """The result without the records that the caller may not see."""
     if caller.may_write_all:
         return result
-    return TransactionResult(tuple(record for record in result.results if _sees(caller, record)), result.errors)
+    return TransactionResult(tuple(record for record in result.results if _sees(caller, record, store)), result.errors)
 
 
 def _is_blind(operation: Operation, caller: Caller) -> bool:
@@ -61,7 +62,7 @@ def _is_blind(operation: Operation, caller: Caller) -> bool:
             return False
 
 
-def _sees(caller: Caller, record: KeyValue | Node | Service | Check) -> bool:
+def _sees(caller: Caller, record: KeyValue | Node | Service | Check, store: Store) -> bool:
     """Unlike in a list, a service and its checks need no right on their node."""
     match record:
         case KeyValue():
@@ -70,6 +71,7 @@ def _sees(caller: Caller, record: KeyValue | Node | Service | Check) -> bool:
             return sees_node(caller, record.name)
         case Service():
             return caller.allows(Resource.SERVICE, Level.READ, record.name)
+        case Check() if record.service_id:
+            return caller.allows(Resource.SERVICE, Level.READ, service_name_of(record, store))
         case Check():
-            on_service = bool(record.service_id)
-            return caller.allows(Resource.SERVICE, Level.READ, record.service_name) if on_service else sees_node(caller, record.node)
+            return sees_check(caller, record, store)

@@ -22,8 +22,9 @@ from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.sessions.election import Candidate
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.catalog.store.store import fold
+from rostra.catalog.store.visibility import sees_session
 from rostra.common.access.hiding import may_hide
-from rostra.common.access.levels import Level, Resource
+from rostra.common.access.levels import Resource
 from rostra.common.durations import format_go_duration, parse_duration
 from rostra.common.model.authors import Author, client_author
 from rostra.common.model.catalog import SERF_HEALTH
@@ -119,7 +120,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             found = Entries(lambda: self._state.store, page).sessions(node)
 
         def shown(session: Session) -> sessions_pb2.Session | None:
-            is_listed = node in ("", fold(session.node)) and caller.allows(Resource.SESSION, Level.READ, session.node)
+            is_listed = node in ("", fold(session.node)) and sees_session(caller, session, self._state.store)
             return session_to_proto(session) if is_listed else None
 
         answer = sessions_pb2.ListSessionsResponse(meta=meta)

@@ -38,6 +38,7 @@ from rostra.common.model.topics import (
     NODES,
     SERVICES,
     SERVICES_WITH_INSTANCES,
+    SESSIONS_TOPIC,
     Topic,
     TopicKind,
     check_key,
@@ -99,6 +100,9 @@ class Store:
         self.faults = Faults()
         self.effects: list[Effect] = []
         """What the changes since the last commit mean for people."""
+        self.renamed: set[tuple[Topic, str]] = set()
+        """Topics and keys of the entries whose node or service has a new name, so that other tokens may see them. ``Publications``
+        empties it. It is no part of the replicated state."""
         self.name_uses: SortedDict[str, NameUse] = SortedDict()
         self.coordinates: dict[str, Coordinate] = {}
         """The coordinates of the nodes that have one, by exact name."""
@@ -247,6 +251,11 @@ class Store:
                 for service in services:
                     self._touch(Topic(TopicKind.SERVICE, fold(service.name)), instance_key(each.name, service.id))
         if old is not None and node is not None and old.name != node.name:  # permissions depend on the spelling
+            self._note_rename(key, self.checks_on(key))
+            for session in self.sessions.on(key):
+                topics = (SESSIONS_TOPIC, Topic(TopicKind.NODE_SESSIONS, key), Topic(TopicKind.SESSION, session.id))
+                self.renamed.update((topic, session.id) for topic in topics)
+            self.renamed.update((Topic(TopicKind.NODE, key), node_service_key(service.id)) for service in services)
             for service in services:
                 self._change_address((key, fold(service.id)), service.address, service.address)
         self._store_node(key, old, node)
@@ -279,6 +288,8 @@ class Store:
                 self._touch(Topic(TopicKind.SERVICE, fold(each.name)), instance_key(node.name, each.id))
                 self._touch(SERVICES_WITH_INSTANCES, each.name)
         self._change_name_use(old, service)
+        if old is not None and service is not None and old.name != service.name:
+            self._note_rename(key[0], self.checks_of(*key))
         old_address, new_address = "" if old is None else old.address, "" if service is None else service.address
         if old_address != new_address or (new_address and not keeps_name):
             self._change_address(key, old_address, new_address)
@@ -348,6 +359,11 @@ class Store:
         self.sessions.take_lost()
 
     # --- internal ---
+
+    def _note_rename(self, node: str, checks: Sequence[Check]) -> None:
+        for check in checks:
+            self.renamed.add((Topic(TopicKind.NODE, node), node_check_key(check.check_id)))
+            self.renamed.update((topic, check_key(check.node, check.check_id)) for topic in (ANY_CHECKS, _STATE_TOPICS[check.status]))
 
     def _classify(self, key: Key) -> None:
         self.virtual.classify(key, self.services.get(key) if key[0] in self.virtual.nodes else None, self.checks_of(*key))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Mapping
 from typing import Final, TypeAlias
 
-from rostra.catalog.store.store import Store
+from rostra.catalog.store.store import Store, fold
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import Check, Node, Service, ServiceInstance, ServiceSummary
@@ -28,9 +28,26 @@ def sees_service(caller: Caller, node: str, service: str) -> bool:
     return caller.allows(Resource.SERVICE, READ, service) and caller.allows(Resource.NODE, READ, node)
 
 
-def sees_check(caller: Caller, check: Check) -> bool:
+def sees_check(caller: Caller, check: Check, store: Store) -> bool:
     """A check of a service is as visible as its service."""
-    return sees_service(caller, check.node, check.service_name) if check.service_id else sees_node(caller, check.node)
+    node = node_name_of(check, store)
+    return sees_service(caller, node, service_name_of(check, store)) if check.service_id else sees_node(caller, node)
+
+
+def sees_session(caller: Caller, session: Session, store: Store) -> bool:
+    return caller.allows(Resource.SESSION, READ, node_name_of(session, store))
+
+
+def node_name_of(record: Check | Session, store: Store) -> str:
+    """Returns the current name of the record's node. The record has the spelling of its request."""
+    node = store.nodes.get(fold(record.node))
+    return record.node if node is None else node.name
+
+
+def service_name_of(check: Check, store: Store) -> str:
+    """Returns the current name of the check's service. A check that was read earlier does not belong to a successor with the same ID."""
+    service = store.services.get((fold(check.node), fold(check.service_id)))
+    return check.service_name if service is None or service.create_index > check.modify_index else service.name
 
 
 def sees_key(caller: Caller, key: bytes) -> bool:
@@ -89,7 +106,7 @@ def _shows_on_node(caller: Caller, store: Store, name: str, entry: Entry) -> boo
         case Service():
             return sees_service(caller, node.name, entry.value.name)
         case Check():
-            return sees_check(caller, entry.value)
+            return sees_check(caller, entry.value, store)
         case _:
             return isinstance(entry.value, Node)
 
@@ -100,7 +117,7 @@ def _shows_at_address(caller: Caller, store: Store, name: str, entry: Entry) -> 
 
 
 def _shows_check(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
-    return isinstance(entry.value, Check) and sees_check(caller, entry.value)
+    return isinstance(entry.value, Check) and sees_check(caller, entry.value, store)
 
 
 def _shows_key(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
@@ -108,7 +125,7 @@ def _shows_key(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
 
 
 def _shows_session(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
-    return isinstance(entry.value, Session) and caller.allows(Resource.SESSION, READ, entry.value.node)
+    return isinstance(entry.value, Session) and sees_session(caller, entry.value, store)
 
 
 def _shows_nothing(caller: Caller, store: Store, name: str, entry: Entry) -> bool:

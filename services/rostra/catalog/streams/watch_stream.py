@@ -105,7 +105,7 @@ class _WatchedTopic:
     ``snapshot`` is the snapshot in progress. ``may_share``: messages may be for other subscriptions too. ``example_of`` is the publisher
     whose entries other subscriptions may take from this one. ``resume_index`` is the one that was offered while the feed was loading."""
 
-    __slots__ = ("cursor", "example_of", "feed", "forget", "line", "may_share", "resume_index", "snapshot")
+    __slots__ = ("cursor", "example_of", "feed", "forget", "line", "may_share", "resume_index", "revision", "snapshot")
 
     def __init__(self, feed: Feed, line: _Line, forget: Callable[[], None], *, may_share: bool) -> None:
         self.feed = feed
@@ -113,6 +113,7 @@ class _WatchedTopic:
         self.forget = forget
         self.may_share = may_share
         self.cursor = 0
+        self.revision = feed.revision
         self.resume_index: int | None = None
         self.snapshot: Snapshot | None = None
         self.example_of: Publisher | None = None
@@ -191,10 +192,14 @@ class WatchState:
             subscription.forget()
             subscription.feed = feed
             subscription.forget = feed.listen(lambda: self._mark(number))
-            if subscription.snapshot is not None:  # the watcher must drop its parts, even if the rights change back before the next turn
-                self._answers.append(_beginning(number, feed))
-            self._recover(number, subscription)
+            self._start_over(number, subscription)
             self._wake()
+
+    def _start_over(self, number: int, subscription: _WatchedTopic) -> None:
+        subscription.revision = subscription.feed.revision
+        if subscription.snapshot is not None:  # the watcher must drop its parts, even if the rights change back before the next turn
+            self._answers.append(_beginning(number, subscription.feed))
+        self._recover(number, subscription)
 
     def end(self, number: int, error: RostraError) -> None:
         """Ends a subscription with an error."""
@@ -277,6 +282,9 @@ class WatchState:
         return sends
 
     def _mark(self, number: int) -> None:
+        subscription = self._subscriptions.get(number)
+        if subscription is not None and subscription.revision != subscription.feed.revision:
+            self._start_over(number, subscription)
         self._dirty[number] = None
         self._wake()
 

@@ -66,7 +66,7 @@ class Guard:
         if self._caller is None or (check := state.check(check_id)) is None:
             return
         if check.service_id:
-            self._caller.require(Resource.SERVICE, level, check.service_name)
+            self._caller.require(Resource.SERVICE, level, _service_name(state, check))
         else:
             self._caller.require(Resource.NODE, level, state.node.name)
 
@@ -103,7 +103,7 @@ class Guard:
         return self._caller is None or self._caller.allows(Resource.SERVICE, Level.READ, service.name)
 
     def sees_check(self, state: NodeState, check: Check) -> bool:
-        resource, name = (Resource.SERVICE, check.service_name) if check.service_id else (Resource.NODE, state.node.name)
+        resource, name = (Resource.SERVICE, _service_name(state, check)) if check.service_id else (Resource.NODE, state.node.name)
         return self._caller is None or self._caller.allows(resource, Level.READ, name)
 
     def sees_refusal(self, state: NodeState, entry: RefusedEntry) -> bool:
@@ -119,6 +119,12 @@ class Guard:
         for check in checks:
             for check_id in state.spellings(node_check_key(check.check_id or check.name)):
                 self.use_check(state, check_id, Level.WRITE)
+
+
+def _service_name(state: NodeState, check: Check) -> str:
+    """Returns the current name of the check's service. In the catalog, a check keeps the former one."""
+    service = state.service(check.service_id)
+    return check.service_name if service is None else service.name
 
 
 OPEN: Final = Guard(None)
