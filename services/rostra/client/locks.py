@@ -23,7 +23,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, Final, Self
 
-from rostra.client.errors import ClientError, LockLost, LockTaken, NotFound, NotReachable, Refused
+from rostra.client.errors import BadSetting, ClientError, LockLost, LockTaken, NotFound, NotReachable, Refused
 from rostra.client.http import Http, path_of, path_of_key
 from rostra.client.sessions import Sessions, create_session
 from rostra.client.values import Entry, duration
@@ -53,6 +53,8 @@ class Lock:
     """Held within ``async with``. If it is lost there, the block is cancelled, and ``LockLost`` raised."""
 
     def __init__(self, http: Http, key: str, value: bytes, ttl: float, lock_delay: float | None, wait: float | None) -> None:
+        if ttl <= 0:  # the servers accept 0 as "no TTL"
+            raise BadSetting(f"ttl: expected more than 0 s, not {ttl!r}")
         self.key = key
         self.fence = 0
         """Grows with each holder. A store that refuses lower numbers than it has seen is safe from a holder that does not know yet that it

@@ -79,6 +79,8 @@ def test_what_was_right_stays_as_it_was(tmp_path: Path) -> None:
         (lambda: Service("x", checks=[{"ttl": 1}]), "checks[0]: expected rostra.client.Check, not dict"),
         (lambda: Service("x", more={"A": {1}}), "more['A']: expected what JSON can hold: Object of type set is not JSON serializable"),
         (lambda: Client(token=["secret"]), "token: expected text, not list"),
+        (lambda: Client().lock("a", ttl=0), "ttl: expected more than 0 s, not 0"),
+        (lambda: Client().election("a", ttl="0s"), "ttl: expected more than 0 s, not 0.0"),
         (lambda: Client().lock("a", value=5), "value: expected bytes or text, not int"),
     ],
 )
