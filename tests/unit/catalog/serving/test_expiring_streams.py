@@ -9,8 +9,9 @@ import pytest
 from rostra.common.model.access import MANAGEMENT_POLICY, Link, SetAccess, Token
 from rostra.common.model.catalog import Registration, Service
 from rostra.common.model.proto import service_to_proto
+from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.model.virtual_nodes import virtual_node
-from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.v1.agentless_pb2 import GetVirtualNodeRequest
 from rostra.v1.agentless_pb2_grpc import AgentlessServiceStub
 from rostra.v1.keys_pb2 import WatchKeysRequest
@@ -42,7 +43,7 @@ async def drain(call):
 
 async def election(world):
     call = SessionServiceStub(world.channel).Elect()
-    await call.write(ElectRequest(key=b"leader", session={"node": "n1"}))
+    await call.write(ElectRequest(key=b"leader", session={"node": "n1", "ttl": "1h"}))
     await drain(call)
 
 
@@ -64,22 +65,30 @@ async def agentless_service(world):
     await world.role.writes.write(Registration(virtual_node("10.0.0.5"), service=service))
     known = service_to_proto(service)
     for _ in range(2):  # the first response has the service as it is stored
-        request = GetVirtualNodeRequest(client_address="10.0.0.5", wait_for_service={"known": known, "timeout_ms": 60_000})
+        request = GetVirtualNodeRequest(client_address="10.0.0.5", wait_for_service={"known": known, "timeout_ms": 600_000})
         known = (await AgentlessServiceStub(world.channel).GetVirtualNode(request)).wait_for_service.service
 
 
 @pytest.mark.parametrize("call", [election, keys, instances, blocking_query, agentless_service])
-async def test_a_call_ends_when_its_token_expires(call, world):
+async def test_a_call_ends_when_its_token_expires(call, world, monkeypatch):
     loop = asyncio.get_running_loop()
     ahead_ns = time.time_ns() + 3600 * 10**9  # the log's clock lags, so the leader removes no token
     world.role.access.clock_ns = lambda: ahead_ns + round(loop.time() * 1e9)
-    token = Token(ID_1, SECRET, policies=(Link(MANAGEMENT_POLICY),), expiration_time_ns=world.role.access.clock_ns() + 3 * 10**9)
+    token = Token(ID_1, SECRET, policies=(Link(MANAGEMENT_POLICY),), expiration_time_ns=world.role.access.clock_ns() + 35 * 10**9)
     await world.role.writes.write(SetAccess(token, create=True))
+    is_parked, changed = asyncio.Event(), world.role.driver.publications.changed
+
+    def note_wait(topics):
+        if ACCESS_TOPIC in topics and TOKEN.get() == SECRET:
+            is_parked.set()
+        return changed(topics)
+
+    monkeypatch.setattr(world.role.driver.publications, "changed", note_wait)
     with acting_for(SECRET):
         waiting = asyncio.create_task(call(world))
     try:
-        for _ in range(8):
-            await skip(0.5)
+        await until(is_parked.is_set)
+        await skip(36)
         await until(waiting.done, 2)
     finally:
         waiting.cancel()
