@@ -123,7 +123,7 @@ class Core:
         self._promise_write: int | None = None
 
         self._votes: dict[PeerId, bool] = {}
-        self._election_at = max(self._randomised(now, timing.heartbeat_timeout_s), self._no_vote_until)
+        self._election_at = self._election_time(now, timing.heartbeat_timeout_s)
         if self._is_alone_for_certain():
             self._election_at = now
 
@@ -725,7 +725,7 @@ class Core:
             self.vote = self.id
         self._lose_sight_of_leader()
         self._votes = {}
-        self._election_at = self._randomised(now, self.timing.election_timeout_s)
+        self._election_at = self._election_time(now, self.timing.election_timeout_s)
         term = self.term + pre_vote
         voters = self.configuration.voters
         self._emit(events.BecameCandidate(term, pre_vote))
@@ -777,7 +777,7 @@ class Core:
             if self.role is Role.PRE_CANDIDATE:
                 self._become_follower(self.term, None, now, "voted for another candidate")
             self.vote = request.sender
-            self._election_at = self._randomised(now, self.timing.heartbeat_timeout_s)
+            self._election_at = self._election_time(now, self.timing.heartbeat_timeout_s)
             self._send_vote(request, True, "")
 
     def _send_vote(self, request: messages.VoteRequest, granted: bool, reason: str) -> None:
@@ -845,7 +845,7 @@ class Core:
         granted_until = self._grants.in_force_until()
         self._grants = self._no_grants()
         self._promised_until = max(self._promised_until, granted_until)
-        self._election_at = max(self._randomised(now, self.timing.heartbeat_timeout_s), granted_until)
+        self._election_at = self._election_time(now, self.timing.heartbeat_timeout_s)
         self._emit(events.LeaderLost(term, reason))
 
     def _become_leader(self, now: float) -> None:
@@ -871,8 +871,9 @@ class Core:
             self._read_results.append(ReadResult(context, 0))
         self._forwarded_reads.clear()
 
-    def _randomised(self, now: float, timeout_s: float) -> float:
-        return now + timeout_s * (1 + self._random.random())
+    def _election_time(self, now: float, timeout_s: float) -> float:
+        """Returns the end of a randomised timeout. A candidate votes for itself, so it is never before the end of the promise."""
+        return max(now + timeout_s * (1 + self._random.random()), self._promised_until)
 
     # -- followers (section 3.5) -------------------------------------------------------------------------------------
 
@@ -886,7 +887,7 @@ class Core:
             self.leader = sender
             self._emit(events.LeaderKnown(self.term, sender))
         self.leader_contact_at = now
-        self._election_at = self._randomised(now, self.timing.heartbeat_timeout_s)
+        self._election_at = self._election_time(now, self.timing.heartbeat_timeout_s)
         self._promised_until = max(self._promised_until, now + self.timing.heartbeat_timeout_s)
         return min(self.timing.heartbeat_timeout_s, self._durable_promise_s)
 

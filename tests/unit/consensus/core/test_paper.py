@@ -1107,6 +1107,26 @@ def test_6_4_1_nor_does_it_stand_and_vote_for_itself() -> None:
     assert follower.core.deadline >= cluster.now + 5.0
 
 
+@pytest.mark.parametrize("event", ["heartbeat", "vote in a transfer", "campaign in a transfer"])
+def test_6_4_1_no_message_moves_the_election_before_the_end_of_the_promise(event: str) -> None:
+    cluster = Cluster(3)
+    leader, follower = cluster.elect("n1"), cluster["n2"]
+    state = msgspec.structs.replace(follower.store.recover().hard_state, promise_s=5.0)
+    follower.store.perform([Write(1, state)])
+    follower.start()
+    promised_until = cluster.now + 5.0
+    if event == "heartbeat":
+        cluster.advance(0.3)
+        assert follower.core.leader == leader.id
+    elif event == "vote in a transfer":
+        ask_vote(follower, cluster["n3"].id, term=50, leadership_transfer=True)
+        assert follower.core.vote == cluster["n3"].id
+    else:
+        follower.core.step(messages.TimeoutNow(CLUSTER, leader.id, follower.id, leader.core.term), cluster.now)
+        assert follower.core.role is Role.CANDIDATE
+    assert follower.core.deadline == promised_until
+
+
 def test_6_4_1_a_sole_voter_stands_at_once_when_it_begins_and_when_it_returns() -> None:
     cluster = Cluster(1)
     server = cluster["n1"]
