@@ -9,8 +9,9 @@
 - A failed voter may return. So it stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
 - A node that returns with another store (a wiped disk) is another member. The old voter is removed when the new member is ready to vote.
   An old learner is removed as soon as Raft has lost it and another store of its node answers.
+- The due changes take turns, so one that fails or has no effect does not block the others.
 
-``decide`` is pure.
+``due_changes`` and ``Turns`` are pure.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ import asyncio
 import enum
 import logging
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Final, Protocol, TypeAlias
 
 from msgspec import Struct
@@ -107,7 +108,7 @@ class Situation(Struct, frozen=True):
 
 def servers_by_id(servers: Collection[Member], configuration: Configuration) -> Mapping[str, Member]:
     """Gossip's servers by node ID. If several servers have the same ID, the one at the address known to Raft counts. If none is at that
-    address, the ID is left out. So are servers of another cluster: the attempt to add one would block every other change."""
+    address, the ID is left out. So are servers of another cluster, which cannot be added."""
     claims: dict[str, list[Member]] = {}
     for server in servers:
         if (node_id := server.tags.get("id")) and may_belong_to(server.tags, cluster_tag(configuration.cluster_id)):
@@ -117,30 +118,50 @@ def servers_by_id(servers: Collection[Member], configuration: Configuration) -> 
     return {node_id: server for node_id, server in chosen.items() if server is not None}
 
 
-def decide(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
-    """The next change, if one is due."""
+def due_changes(seen: Situation, settings: AutopilotConfiguration) -> Iterator[Change]:
+    """Yields the due changes, the most urgent first. Each is safe without the others, but only in this configuration."""
     members = seen.configuration.members
     if seen.configuration.engine:
-        return None  # its members join and leave by themselves
+        return  # its members join and leave by themselves
     if len(members) > 1 and all(member.last_contact_ms is None for member in members):
-        return None  # this server has just lost the leadership: a leader is in contact with its members
+        return  # this server has just lost the leadership: a leader is in contact with its members
     learners = [member for member in members if not member.voter]
-    candidates = [learner for learner in learners if not _is_joining_dev(learner, seen)]
+    candidates = [learner for learner in learners if not _is_joining_dev(learner, seen) and not learner.cannot_write]
+    ready = [learner for learner in candidates if _is_ready_to_vote(learner, seen, settings)]
     for learner in learners:
-        if learner in candidates and _is_ready_to_vote(learner, seen, settings):
+        if learner in ready:
             former = next((each for each in members if each.voter and each.node_id == learner.node_id), None)
             if former is None:
-                return Change(ChangeKind.PROMOTE, learner, "stable")
-            if is_lost(former):
-                return Change(ChangeKind.REMOVE, former, "its node has another store")
+                yield Change(ChangeKind.PROMOTE, learner, "stable")
+            elif is_lost(former):
+                yield Change(ChangeKind.REMOVE, former, "its node has another store")
         if is_lost(learner) and any(each.node_id == learner.node_id and _answers(each, seen) for each in members):
-            return Change(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
-    change = _found_by_gossip(seen) or _dev_voter(seen)
-    if change is not None:
-        return change
-    if not seen.settled or any(store_of(learner) in seen.stable_since for learner in candidates):
-        return None  # a stable learner is promoted before any member is removed
-    return _removal(seen, settings)
+            yield Change(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
+    yield from _found_by_gossip(seen)
+    yield from _dev_voter(seen)
+    # A stable learner gets its chance of a promotion before any member is removed.
+    awaits_learner = any(store_of(learner) in seen.stable_since and learner not in ready for learner in candidates)
+    if seen.settled and not awaits_learner:
+        yield from _removals(seen, settings)
+
+
+class Turns:
+    """Chooses among the due changes. None is tried again before all others have been tried."""
+
+    def __init__(self) -> None:
+        self._tried: set[tuple[ChangeKind, Store]] = set()
+
+    def choose(self, due: Sequence[Change]) -> Change | None:
+        """Returns the change to try now, or None if none is due."""
+        changes = {(change.kind, store_of(change.member)): change for change in due}
+        self._tried.intersection_update(changes)
+        if len(self._tried) == len(changes):
+            self._tried.clear()
+        for key, change in changes.items():
+            if key not in self._tried:
+                self._tried.add(key)
+                return change
+        return None
 
 
 def _is_joining_dev(member: RaftMember, seen: Situation) -> bool:
@@ -155,14 +176,13 @@ def _others_bootstrap(seen: Situation) -> bool:
     return is_dev_cluster and any(EXPECT_TAG in each.tags or BOOTSTRAP_TAG in each.tags for each in others)
 
 
-def _dev_voter(seen: Situation) -> Change | None:
+def _dev_voter(seen: Situation) -> Iterator[Change]:
     """The removal of a dev agent that votes: it started before the servers that it joins, or a leader of version 0.7 promoted it."""
     voters = [member for member in seen.configuration.members if member.voter]
     dev = [voter for voter in voters if _is_joining_dev(voter, seen)]
     others = [voter for voter in voters if voter not in dev]
     if dev and others and all(voter.node_id in seen.servers and _answers(voter, seen) for voter in others):
-        return Change(ChangeKind.REMOVE, max(dev, key=is_lost), "a dev agent must not vote")
-    return None
+        yield Change(ChangeKind.REMOVE, max(dev, key=is_lost), "a dev agent must not vote")
 
 
 def _is_ready_to_vote(learner: RaftMember, seen: Situation, settings: AutopilotConfiguration) -> bool:
@@ -179,8 +199,8 @@ def _answers(member: RaftMember, seen: Situation) -> bool:
     return bool(member.match_index) and not is_lost(member)
 
 
-def _found_by_gossip(seen: Situation) -> Change | None:
-    """The change for a server that gossip shows alive, but that Raft does not know, knows at another address, or does not hear. The
+def _found_by_gossip(seen: Situation) -> Iterator[Change]:
+    """The change for each server that gossip shows alive, but that Raft does not know, knows at another address, or does not hear. The
     leader comes first, because the others forward requests to its address in the configuration."""
     for node_id, server in sorted(seen.servers.items(), key=lambda each: (each[0] != seen.configuration.leader_id, each[0])):
         if server.status is not MemberStatus.ALIVE:
@@ -190,15 +210,14 @@ def _found_by_gossip(seen: Situation) -> Change | None:
         found = RaftMember(node_id, "", server.name, address, voter=False)
         if not known:
             if DEV_JOIN_TAG in server.tags or not (node_id in seen.leaving or _others_bootstrap(seen)):
-                return Change(ChangeKind.ADD, found, "found by gossip")
+                yield Change(ChangeKind.ADD, found, "found by gossip")
         elif len(known) == 1 and (known[0].address, known[0].node_name) != (address, server.name):
-            return Change(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)
+            yield Change(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)
         elif node_id != seen.configuration.leader_id and all(map(is_lost, known)):
-            return Change(ChangeKind.LOOK, found, "gossip shows it alive, and raft does not hear it")
-    return None
+            yield Change(ChangeKind.LOOK, found, "gossip shows it alive, and raft does not hear it")
 
 
-def _removal(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
+def _removals(seen: Situation, settings: AutopilotConfiguration) -> Iterator[Change]:
     members = seen.configuration.members
     voters = sum(member.voter for member in members)
     for member in members:
@@ -207,15 +226,14 @@ def _removal(seen: Situation, settings: AutopilotConfiguration) -> Change | None
             continue
         remaining = voters - member.voter
         if server is not None and server.status is MemberStatus.LEFT and remaining >= 1:
-            return Change(ChangeKind.REMOVE, member, "it left")
+            yield Change(ChangeKind.REMOVE, member, "it left")
         failed = member.node_id in seen.overdue if server is None else server.status is MemberStatus.FAILED
         if not failed or not settings.cleanup_dead_servers:
             continue
         if not member.voter:
-            return Change(ChangeKind.REMOVE, member, "it failed, and has no vote")
-        if remaining >= max(settings.min_quorum, KEEP_VOTERS):
-            return Change(ChangeKind.REMOVE, member, "it failed, and enough others remain")
-    return None
+            yield Change(ChangeKind.REMOVE, member, "it failed, and has no vote")
+        elif remaining >= max(settings.min_quorum, KEEP_VOTERS):
+            yield Change(ChangeKind.REMOVE, member, "it failed, and enough others remain")
 
 
 def is_lost(member: RaftMember) -> bool:
@@ -283,6 +301,7 @@ class Autopilot:
         self._health = ServerHealth()
         self._stable_since: dict[Store, float] = {}
         self._departures = Departures()
+        self._turns = Turns()
         self._absences: Absences[str] = Absences()
         self._told: set[str] = set()
 
@@ -352,7 +371,7 @@ class Autopilot:
             now=now,
             overdue=overdue,
         )
-        change = decide(seen, self._settings())
+        change = self._turns.choose(list(due_changes(seen, self._settings())))
         if change is None:
             self._told.clear()
             return
@@ -368,17 +387,15 @@ class Autopilot:
 
     def _follow(self, configuration: Configuration, servers: Mapping[str, Member], now: float) -> None:
         """Updates ``stable_since``. A member is stable while gossip shows it alive and Raft hears it."""
+        before, self._stable_since = self._stable_since, {}
         for member in configuration.members:
             server = servers.get(member.node_id)
             alive = server is not None and server.status is MemberStatus.ALIVE
             if alive and not is_lost(member):
-                self._stable_since.setdefault(store_of(member), now)
-            else:
-                self._stable_since.pop(store_of(member), None)
+                self._stable_since[store_of(member)] = before.get(store_of(member), now)
 
     def _tell(self, what: str) -> None:
-        """Logs a line once, until there is nothing left to change. A failed change is repeated every second and fails for the same
-        reason."""
+        """Logs a line once, until there is nothing left to change. A failed change is repeated, and fails for the same reason."""
         if what not in self._told:
             if len(self._told) >= MAX_TOLD:
                 self._told.clear()

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.cluster.autopilot import Change, ChangeKind, Departures, Situation, Store, decide, servers_by_id
+from rostra.catalog.cluster.autopilot import Change, ChangeKind, Departures, Situation, Store, due_changes, servers_by_id
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.consensus import Configuration, RaftMember
@@ -15,6 +15,10 @@ from rostra.common.role_clients.consensus import Configuration, RaftMember
 from .servers import ALL, SETTINGS, THREE, raft, server
 
 NOW = 1000.0
+
+
+def decide(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
+    return next(due_changes(seen, settings), None)
 
 
 def decided(
