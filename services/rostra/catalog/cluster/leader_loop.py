@@ -16,7 +16,7 @@ from typing import Final
 from rostra.catalog import metrics
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
-from rostra.catalog.cluster.reconcile import Reconciliation, ends_first, reconcile, reconcile_missing, too_many_removals
+from rostra.catalog.cluster.reconcile import Reconciliation, ends_first, reconcile, reconcile_missing
 from rostra.catalog.core.restore import PATIENCE_NS
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
@@ -164,12 +164,6 @@ class LeaderLoop:
                 return
             changes = await self._compare(list(self._members.members.values()), dict(self._members.reaped))
             self._agreed = None if changes else mark
-            stopped = too_many_removals(self._driver.state.store, changes)
-            if stopped:
-                log.error(
-                    "removing over a third of the nodes at once is refused; deregister by hand what is gone", extra={"nodes": stopped}
-                )
-                changes = [change for change in changes if not change.kind.removes]
         else:
             members, reaped = self._members.members, self._members.reaped
             changed = [members[name] for name in names if name in members]
@@ -178,17 +172,17 @@ class LeaderLoop:
 
     async def _compare(self, members: Sequence[Member], reaped: dict[str, Member]) -> list[Reconciliation]:
         changes: list[Reconciliation] = []
-        believes = self._members.believes
         ended = list(reaped.items())
         for first in range(0, max(len(members), len(ended)), SLICE):
             changes += reconcile(
                 self._driver.state.store,
-                filter(believes, members[first : first + SLICE]),
-                {name: each for name, each in ended[first : first + SLICE] if believes(each)},
+                members[first : first + SLICE],
+                dict(ended[first : first + SLICE]),
                 datacenter=self._identity.datacenter,
                 own_name=self._identity.name,
                 settled=self._members.settled,
                 named=self._members.believed,
+                believes=self._members.believes,
             )
             await asyncio.sleep(0)
         return changes

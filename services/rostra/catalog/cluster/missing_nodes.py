@@ -90,7 +90,11 @@ class MissingNodes:
         store, namesakes = self._driver.state.store, self._members.named(node.name)
         if not is_missing(store, node, filter(self._members.believes, namesakes), self._datacenter):
             return False
-        return not is_critical(store, node) or not (namesakes or node.name in self._members.reaped)
+        return not is_critical(store, node) or not self._has_record(node)
+
+    def _has_record(self, node: Node) -> bool:
+        """Whether gossip has a member whose end removes the node. Another machine with the name in another case is none."""
+        return node.name in self._members.members or self._is_listed(node, self._members.believed(node.name))
 
     async def _compare(self) -> None:
         """Finds the missing and the moved nodes. A node with neither ``serfHealth`` nor a member can be neither, and is not visited."""
@@ -115,7 +119,7 @@ class MissingNodes:
         async for key, node in in_slices(self._missing.items()):
             listed = members.named(node.name)
             if key in self._overdue:
-                if not listed and node.name not in members.reaped:
+                if not self._has_record(node):
                     failed.append(node)
             elif node.id and not is_critical(self._driver.state.store, node) and not self._is_listed(node, listed):
                 # A critical node is not sought: it may come from the backup of another cluster, whose pool must not merge with this one.

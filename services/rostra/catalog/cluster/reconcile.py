@@ -27,9 +27,6 @@ FAILED_OUTPUT: Final = "Agent not live or unreachable"
 UNCHECKED_OUTPUT: Final = "Agent alive, but its local role does not run: nobody runs its checks"
 ISOLATED_OUTPUT: Final = "This runner gossips, but reaches no server."
 
-ALWAYS_REMOVED: Final = 1
-"""This many removals at once are always allowed: in a catalog of two nodes, one is already half."""
-
 _LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
 
 
@@ -49,10 +46,6 @@ class ReconciliationKind(enum.Enum):
         """Whether the only evidence is the member's silence, which a partition of the leader's gossip also causes."""
         return self in (ReconciliationKind.FAILED, ReconciliationKind.MISSING, ReconciliationKind.REAPED)
 
-    @property
-    def removes(self) -> bool:
-        return self in (ReconciliationKind.LEFT, ReconciliationKind.REAPED)
-
 
 class Reconciliation(Struct, frozen=True):
     """A command that makes the catalog agree with one member, and the reason."""
@@ -71,33 +64,36 @@ def reconcile(
     own_name: str,
     settled: bool,
     named: Callable[[str], Iterable[Member]],
+    believes: Callable[[Member], bool] = lambda member: True,
 ) -> Iterator[Reconciliation]:
     """The missing changes for ``members``, and for the members in ``reaped``.
 
     ``own_name`` is the leader's node. A leader never removes its own node; the next leader does. A recalled member has been
     sought for long enough, so it need not wait for gossip to settle, which may never happen on a server that stays alone.
     ``named`` returns all members with a name, in any case: the end of one does not count while another stands for the node.
+    A member that fails ``believes`` can only remove a dead node.
     """
     for member in members:
         if not is_rostra_agent(member.tags, datacenter):
             continue
+        is_believed = believes(member)
         match member.status:
-            case MemberStatus.ALIVE:
+            case MemberStatus.ALIVE if is_believed:
                 yield from _isolated_runner(store, member)
                 change = _alive(store, member, datacenter)
             case _ if _is_succeeded(store, member, named, datacenter):
                 change = None
-            case MemberStatus.FAILED if settled:
+            case MemberStatus.FAILED if settled and is_believed:
                 change = _failed(store, member)
             case MemberStatus.LEFT if (settled or member.is_recalled) and member.name != own_name:
-                change = _gone(store, member, ReconciliationKind.LEFT)
+                change = _gone(store, member, ReconciliationKind.LEFT, is_believed=is_believed)
             case _:
                 change = None
         if change is not None:
             yield change
     for member in reaped.values():
         if (settled or member.is_recalled) and is_rostra_agent(member.tags, datacenter) and member.name != own_name:
-            change = _gone(store, member, ReconciliationKind.REAPED)
+            change = _gone(store, member, ReconciliationKind.REAPED, is_believed=believes(member))
             if change is not None and not _is_succeeded(store, member, named, datacenter):
                 yield change
 
@@ -133,14 +129,6 @@ def as_member(store: Store, node: Node, datacenter: str) -> Member:
 def is_critical(store: Store, node: Node) -> bool:
     """Whether the node's ``serfHealth`` is critical."""
     return _health(store, node.name) is HealthStatus.CRITICAL
-
-
-def too_many_removals(store: Store, changes: Iterable[Reconciliation]) -> int:
-    """The number of nodes that the changes would remove, if it is over a third of all members' nodes; else 0."""
-    removals = sum(change.kind.removes for change in changes)
-    if removals <= ALWAYS_REMOVED:
-        return 0
-    return removals if removals > len(store.agents) // 3 else 0
 
 
 def _alive(store: Store, member: Member, datacenter: str) -> Reconciliation | None:
@@ -193,10 +181,20 @@ def _critical(node: Node, kind: ReconciliationKind) -> Reconciliation:
     return Reconciliation(kind, node.name, Registration(node, skip_node_update=True, checks=(check,)))
 
 
-def _gone(store: Store, member: Member, kind: ReconciliationKind) -> Reconciliation | None:
-    """Removes the member's node."""
-    node = _known(store, member)
-    return None if node is None else Reconciliation(kind, member.name, Deregistration(node.name))
+def _gone(store: Store, member: Member, kind: ReconciliationKind, *, is_believed: bool) -> Reconciliation | None:
+    """Removes the member's node, or a dead node with exactly its name.
+
+    Gossip has one record for a name, so that node has no member of its own that could leave or be reaped. The evidence of its death is
+    silence, so it counts as reaped, which the other servers must confirm.
+    """
+    node = store.nodes.get(fold(member.name))
+    if node is None:
+        return None
+    if is_believed and _known(store, member) is not None:
+        return Reconciliation(kind, member.name, Deregistration(node.name))
+    if node.name == member.name and is_critical(store, node):
+        return Reconciliation(ReconciliationKind.REAPED, member.name, Deregistration(node.name))
+    return None
 
 
 def _is_succeeded(store: Store, member: Member, named: Callable[[str], Iterable[Member]], datacenter: str) -> bool:

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
 
 from msgspec.structs import replace
 
-from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, ends_first, reconcile, too_many_removals
+from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, ends_first, reconcile
 from rostra.common.model.catalog import Deregistration, HealthStatus, Registration
 from rostra.common.model.members import Member, MemberStatus
 
-from ..helpers import ID_1, ID_2, Book, alive, check, member, registration, service
+from ..helpers import ID_1, ID_2, Book, check, member, service
 
 
 def decide(book: Book, *members: Member, reaped: Mapping[str, Member] | None = None, settled: bool = True) -> list[Reconciliation]:
@@ -125,21 +124,12 @@ def test_a_node_without_a_member_stays() -> None:
     assert not decide(book, reaped={})
 
 
-def test_a_removal_of_over_a_third_is_too_many() -> None:
-    def fleet(size: int) -> Any:
-        return [member(f"n{number}", id=f"{number:036}") for number in range(size)]
-
-    def removals(size: int, gone: int) -> int:
-        book = Book()
-        for each in fleet(size):
-            book.ok(registration(each.name, node_id=each.tags["id"], checks=alive()))
-        changes = decide(book, *(replace(each, status=MemberStatus.LEFT) for each in fleet(size)[:gone]))
-        assert all(change == Reconciliation(ReconciliationKind.LEFT, change.member, Deregistration(change.member)) for change in changes)
-        return too_many_removals(book.state.store, changes)
-
-    assert removals(9, 3) == 0
-    assert removals(9, 4) == 4
-    assert removals(2, 1) == 0
+def test_a_critical_node_stays_while_its_namesake_has_only_failed_or_its_own_member_lives() -> None:
+    book = settled_book(member("a", down="local"))
+    assert not decide(book, member("a", MemberStatus.FAILED, id=ID_2))
+    assert not decide(book, member("a", MemberStatus.LEFT, id=ID_2), member("A", MemberStatus.LEAVING))
+    (change,) = decide(book, member("a", MemberStatus.LEFT, id=ID_2))
+    assert change.kind.needs_confirmation
 
 
 def test_a_living_node_is_critical_while_it_lacks_its_local_role() -> None:
