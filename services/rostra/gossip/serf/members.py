@@ -36,6 +36,7 @@ FASTER_WHEN_CUT_OFF: Final = 10
 _TRIES_PER_SERVER: Final = 3
 """How many members of a pool without servers try each failed server in one round, on average."""
 _RECENT_INTENTS_MAX: Final = 16_384
+_ERASED_LEAVES_MAX: Final = 16_384
 
 _FORGOTTEN_AT_ONCE: Final = 1024
 """Members to remove at once when there are too many. More would take too long to find."""
@@ -72,6 +73,8 @@ class SerfMembers:
         self._status_ltimes: dict[str, bytes] = {}
         self._recent_intents: dict[str, _RecentIntent] = {}
         self._prune_after: dict[str, float] = {}
+        self._erased_leaves: dict[str, None] = {}
+        """The names of the members that left and were removed, for ``recall``. The oldest are forgotten first."""
         self._changes: list[MemberChange] = []
         self.on_change: Callable[[], None] = lambda: None
         """Called before each change, also one without an event."""
@@ -139,6 +142,7 @@ class SerfMembers:
 
     def on_joined(self, node: Node, now: float) -> None:
         """Handles a member that is new, or alive again after it was gone."""
+        self._erased_leaves.pop(node.name, None)
         known = self._records.get(node.name)
         if known is None:
             status, ltime = MemberStatus.ALIVE, 0
@@ -175,6 +179,9 @@ class SerfMembers:
         can return, be forced to leave, and is removed in the end. Push-pulls do not pass on members that failed long ago, so a member that
         started later knows them only in this way."""
         if name in self._records or len(self._records) >= limits.MEMBERS:
+            return
+        if name in self._erased_leaves:  # the catalog has missed the removal, and no list of members shows it
+            self._changes.append(MemberChange(MemberChangeKind.REAPED, Member(name, address.host, 0, tags, MemberStatus.LEFT, 0)))
             return
         intent = self._recent_intents.pop(name, _RecentIntent(0, False, now))
         status, kind = (MemberStatus.LEFT, MemberChangeKind.LEFT) if intent.leaves else (MemberStatus.FAILED, MemberChangeKind.FAILED)
@@ -334,6 +341,10 @@ class SerfMembers:
         del self._records[record.member.name], self._status_ltimes[record.member.name]
         self._not_alive.pop(record.member.name, None)
         self._prune_after.pop(record.member.name, None)
+        if record.member.status is MemberStatus.LEFT:
+            self._erased_leaves[record.member.name] = None
+            if len(self._erased_leaves) > _ERASED_LEAVES_MAX:
+                del self._erased_leaves[next(iter(self._erased_leaves))]
         self._changes.append(MemberChange(MemberChangeKind.REAPED, record.member))
 
 

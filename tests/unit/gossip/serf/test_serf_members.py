@@ -263,3 +263,19 @@ def test_more_members_than_there_can_be_push_out_those_gone_the_longest(bench: B
             bench.reap(float(number))
     assert len(bench) <= 5000
     assert bench.member("n19999") is not None
+
+
+@pytest.mark.parametrize("has_returned", [False, True])
+def test_a_catalog_that_missed_a_prune_is_told_again(met: Bench, has_returned: bool) -> None:
+    dead = replace(NODE, state=NodeState.DEAD)
+    met.on_gone(dead, 5.0)
+    met.leave(1, prune=True)
+    assert met.reap(10.0) == ["peer"]
+    if has_returned:
+        met.on_joined(NODE, 20.0)
+        met.on_gone(dead, 30.0)
+    met.reap(100 * HOUR)
+    met.take_changes()
+    met.recall("peer", NODE.address, {}, 100 * HOUR)
+    assert met.kinds() == [MemberChangeKind.FAILED if has_returned else MemberChangeKind.REAPED]
+    assert met.status() is (MemberStatus.FAILED if has_returned else None)
