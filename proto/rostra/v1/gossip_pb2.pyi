@@ -251,6 +251,7 @@ class GetStatusResponse(_message.Message):
     POOLS_FIELD_NUMBER: _builtins.int
     BUILD_FIELD_NUMBER: _builtins.int
     PINNED_CLUSTER_FIELD_NUMBER: _builtins.int
+    STAYS_OUT_FIELD_NUMBER: _builtins.int
     server: _builtins.bool
     """Whether this node is a server."""
     advertise_address: _builtins.str
@@ -261,6 +262,8 @@ class GetStatusResponse(_message.Message):
     """Build as shown in the member list, for example "0.1.0"."""
     pinned_cluster: _builtins.str
     """The start of the ID of the only cluster that this server's services accept; empty: any. Since 0.10."""
+    stays_out: _builtins.bool
+    """Whether the node left the LAN pool with stays_out, and has not joined it since. Since 0.11."""
     @_builtins.property
     def node(self) -> _common_pb2.NodeIdentity:
         """The node's identity."""
@@ -279,10 +282,11 @@ class GetStatusResponse(_message.Message):
         pools: _abc.Iterable[Global___PoolStatus] | None = ...,
         build: _builtins.str = ...,
         pinned_cluster: _builtins.str = ...,
+        stays_out: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "build", b"build", "node", b"node", "pinned_cluster", b"pinned_cluster", "pools", b"pools", "server", b"server"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "build", b"build", "node", b"node", "pinned_cluster", b"pinned_cluster", "pools", b"pools", "server", b"server", "stays_out", b"stays_out"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -679,16 +683,22 @@ class LeaveRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     POOL_FIELD_NUMBER: _builtins.int
+    STAYS_OUT_FIELD_NUMBER: _builtins.int
     pool: Global___Pool.ValueType
     """Which pool; unspecified: both, at the same time."""
+    stays_out: _builtins.bool
+    """Stay out at every later start, until told to join, as after "rostra leave". If false, as at Ctrl-C, a server returns at its next
+    start. Since 0.11.
+    """
     def __init__(
         self,
         *,
         pool: Global___Pool.ValueType = ...,
+        stays_out: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["pool", b"pool"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["pool", b"pool", "stays_out", b"stays_out"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

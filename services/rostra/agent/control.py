@@ -109,7 +109,8 @@ class Control:
 
     async def leave(self, *, is_for_all: bool = True) -> None:
         """Leaves the cluster; further calls wait for the first. The process stops shortly after the callers have their answer. With
-        ``is_for_all``, the node's other processes stop too; a signal stops only its own process."""
+        ``is_for_all``, the node's other processes stop too, and the node stays out until it is told to join. A signal stops only its
+        own process."""
         if self._leaving is None:
             self._leaving = asyncio.create_task(self._leave(is_for_all), name="leave")
         await asyncio.shield(self._leaving)
@@ -154,7 +155,7 @@ class Control:
                 told = await self.node.order(ProcessOrder(leaving_ms=round(stay_s * 1000)))
                 if told.missed:
                     log.warning("some processes of this node cannot be stopped from here", extra={"processes": told.missed_text})
-            await self._leave_gossip()
+            await self._leave_gossip(stays_out=is_for_all)
             if stay_s != LAST_ANSWER_S:
                 log.info("draining: still answering current requests", extra={"seconds": stay_s})
         finally:  # the process must end even if the cluster could not be left properly
@@ -178,10 +179,10 @@ class Control:
         finally:
             self._process.stop()
 
-    async def _leave_gossip(self) -> None:
+    async def _leave_gossip(self, *, stays_out: bool) -> None:
         try:
             async with asyncio.timeout(LEAVE_LIMIT_S):
-                await self._gossip.leave()
+                await self._gossip.leave(stays_out=stays_out)
             log.info("left the gossip pools", extra={"node": self.identity.name})
         except (RostraError, TimeoutError) as error:
             log.warning("the gossip pools were not notified; other members will see this node fail", extra={"reason": error})

@@ -149,12 +149,15 @@ class Pool:
         self._is_pinned = config.place is not None and config.place.is_pinned
         known = self._persistence.load_peers() if self._is_pinned else self._known
         self.pinned_cluster = "" if known.has_left else known.cluster
+        self.stays_out = False
+        """An operator has taken this member out of the pool, and it has met no other member since."""
 
     def bind(self) -> Address:
         """Reads the keyring and binds the address, so that problems with either are found before anything starts. ``run`` calls this if the
         caller did not."""
         if self._sockets is None:
             self._known = self._persistence.load_peers()
+            self.stays_out = self._known.stays_out and not self.config.rejoins_after_leave
             keys = self._persistence.load_keys(self.config.keys)
             self._keyring = Keyring(keys, is_private=self.config.has_private_keys) if keys else None
             self._sockets = transport.bind(self.config.bind_host, self.config.bind_port)
@@ -337,8 +340,10 @@ class Pool:
             raise NotReady(f"the {self.config.pool.upper()} pool is not running") from None
         return await asyncio.gather(*(self._join(address, ignore_old_events) for address in addresses))
 
-    async def leave(self) -> None:
-        """Leaves the pool gracefully, so that other members see this one as left. After it returns, ``run`` may be cancelled."""
+    async def leave(self, *, stays_out: bool = False) -> None:
+        """Leaves the pool gracefully, so that other members see this one as left. After it returns, ``run`` may be cancelled. With
+        ``stays_out``, no later run returns to the known peers."""
+        self.stays_out |= stays_out
         self._driver.command(self._core.leave)
         await self._left.wait()
         await self._persistence.save_peers()
@@ -477,7 +482,7 @@ class Pool:
 
     async def _find_the_pool(self) -> None:
         config, known = self.config, self._known
-        wanted = known.addresses if config.rejoins_after_leave or not known.has_left else ()
+        wanted = known.addresses if config.rejoins_after_leave or not (known.has_left or known.stays_out) else ()
         peers = [address for address in wanted if address != str(self.address)]
         search = DiscoverySettings(peers, config.start_join, config.retry_join, config.timing.reconnect_interval_s)
         discovery = PoolDiscovery(config.pool, self.join, self, self._rng)
@@ -500,6 +505,7 @@ class Pool:
             has_left=self._left.is_set(),
             members=self._unheard | {m.name: host_port(m.address, m.port) for m in others},
             cluster=self._belonging.cluster if self._belonging is not None else "",
+            stays_out=self.stays_out,
         )
 
     async def _report_refusals(self) -> None:
@@ -522,6 +528,8 @@ class Pool:
             match event:
                 case MemberChange():
                     self._unheard.pop(event.member.name, None)
+                    if self.stays_out and self.population > 1 and not self._core.serf.members.is_leaving:
+                        self.stays_out = False
                     if self._belonging is not None and self._belonging.take(event.member):
                         asyncio.get_running_loop().call_soon(self._settle_cluster)  # the core must not be called from here
                     self._changes.publish(event)

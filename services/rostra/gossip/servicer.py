@@ -119,13 +119,15 @@ class GossipBackend(Protocol):
 
     def pinned_cluster(self) -> str: ...
 
+    def stays_out(self) -> bool: ...
+
     def pool_stats(self, name: str) -> Mapping[str, str]: ...
 
     def is_settled(self, name: str) -> bool: ...
 
     def port(self, name: str) -> int: ...
 
-    async def leave(self, pools: Sequence[str]) -> None: ...
+    async def leave(self, pools: Sequence[str], *, stays_out: bool) -> None: ...
 
     async def force_leave(self, pool: str, name: str, *, prune: bool) -> None: ...
 
@@ -146,6 +148,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
             advertise_wan_address=who.wan_address,
             build=VERSION,
             pinned_cluster=self._gossip.pinned_cluster(),
+            stays_out=self._gossip.stays_out(),
             pools=[
                 gossip_pb2.PoolStatus(
                     pool=_POOLS[name],
@@ -219,7 +222,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
 
     async def Leave(self, request: gossip_pb2.LeaveRequest, context: Any) -> gossip_pb2.LeaveResponse:
         everywhere = request.pool == gossip_pb2.POOL_UNSPECIFIED
-        await self._gossip.leave(["wan", "lan"] if everywhere else [self._pool(request.pool)[0]])
+        await self._gossip.leave(["wan", "lan"] if everywhere else [self._pool(request.pool)[0]], stays_out=request.stays_out)
         return gossip_pb2.LeaveResponse()
 
     async def ForceLeave(self, request: gossip_pb2.ForceLeaveRequest, context: Any) -> gossip_pb2.ForceLeaveResponse:

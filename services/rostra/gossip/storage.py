@@ -32,7 +32,7 @@ class KnownPeers(msgspec.Struct, frozen=True):
     """``addresses`` (host:port) of the members last seen alive, and the Lamport clocks, so that old events are not delivered again.
     ``has_left``: this member left gracefully, so it returns to these peers only if the configuration says so. ``members`` has
     host:port of the living and the failed members by name, because the catalog does not store their ports. ``cluster``: the one that
-    this member belongs to."""
+    this member belongs to. ``stays_out``: as ``has_left``, but it lasts over any number of runs, until this member joins a pool."""
 
     addresses: tuple[str, ...] = ()
     member_time: int = 0
@@ -41,6 +41,7 @@ class KnownPeers(msgspec.Struct, frozen=True):
     has_left: bool = False
     members: dict[str, str] = msgspec.field(default_factory=dict)
     cluster: str = ""
+    stays_out: bool = False
 
 
 class _PeersFile(msgspec.Struct):

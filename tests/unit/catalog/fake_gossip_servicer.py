@@ -40,6 +40,8 @@ class FakeGossip(Partial):
         """The members of the WAN pool; None: there is no such pool."""
         self.settled = True
         self.user_events = 0
+        self.status = pb.GetStatusResponse()
+        self.status_calls = 0
         self.sought: set[str] = set()
         self.hangs = False
         self._watchers: list[asyncio.Queue[pb.WatchMembersResponse | None]] = []
@@ -81,7 +83,8 @@ class FakeGossip(Partial):
 
     async def GetStatus(self, request: Any, context: Any) -> pb.GetStatusResponse:
         await self._wake()
-        return pb.GetStatusResponse()
+        self.status_calls += 1
+        return self.status
 
     async def ReportMissing(self, request: pb.ReportMissingRequest, context: Any) -> pb.ReportMissingResponse:
         self.sought |= {member.name for member in request.sought}

@@ -229,6 +229,32 @@ async def test_who_left_on_purpose_returns_only_when_told(pools: Pools, tmp_path
     assert "streams_opened" not in untold.stats()
 
 
+@pytest.mark.parametrize("told_by", ["join", "a join of the other", "rejoin"])
+async def test_a_member_stays_out_over_several_runs_until_it_is_told_to_join(pools: Pools, tmp_path: Path, told_by: str) -> None:
+    storage = PoolStorage(tmp_path, "lan")
+    a, b = await pools.start("a"), await pools.start("b", storage=storage)
+    await b.join([str(a.address)])
+    await b.leave(stays_out=True)
+    for ends_with_ctrl_c in (False, True, False):
+        await pools.stop(b)
+        b = await pools.start("b", storage=storage)
+        await b.join([str(b.address)])  # takes as long as a join of the known peer would
+        assert b.stays_out
+        assert b.stats()["streams_opened"] == 1
+        if ends_with_ctrl_c:
+            await b.leave()
+    if told_by == "rejoin":
+        await pools.stop(b)
+        b = await pools.start("b", storage=storage, rejoins_after_leave=True)
+    elif told_by == "join":
+        await b.join([str(a.address)])
+    else:
+        await a.join([str(b.address)])
+    await has(b, lambda: b.population == 2)
+    await pools.stop(b)
+    assert not storage.load_peers().stays_out
+
+
 async def test_known_peers_that_do_not_answer_are_not_forgotten(pools: Pools, tmp_path: Path) -> None:
     peer = f"127.0.0.1:{free_port()}"
     storage = PoolStorage(tmp_path, "lan")

@@ -124,8 +124,19 @@ class MissingNodes:
             elif node.id and not is_critical(self._driver.state.store, node) and not self._is_listed(node, listed):
                 # A critical node is not sought: it may come from the backup of another cluster, whose pool must not merge with this one.
                 sought.append(node)
-        if sought or failed:
+        if (sought or failed) and not await self._stays_out():
             await self._gossip.report_missing(self._some(sought), self._some(failed), ANSWER_S)
+
+    async def _stays_out(self) -> bool:
+        """Whether ``rostra leave`` has taken this server out of the cluster that its catalog remembers. A server that is still a member
+        of a working cluster, such as the only voter, must find the nodes."""
+        status = await self._gossip.get_status(ANSWER_S, without_pools=True)
+        if not status.stays_out:
+            return False
+        if not self._leadership.current.leader:
+            return True
+        configuration = await self._leadership.configurations.get_configuration(ANSWER_S)
+        return all(member.node_id != status.identity.id for member in configuration.members)
 
     def _is_listed(self, node: Node, listed: Sequence[Member]) -> bool:
         """Whether gossip knows the node itself. After a restart, a second machine with its name may have reached gossip before it."""

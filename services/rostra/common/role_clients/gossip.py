@@ -57,6 +57,8 @@ class GossipStatus(Struct, frozen=True):
     build: str
     pools: Mapping[str, PoolStatus]
     pinned_cluster: str = ""
+    stays_out: bool = False
+    """The node has not joined the LAN pool since ``rostra leave``."""
 
 
 class Members(Struct, frozen=True):
@@ -156,7 +158,7 @@ class GossipClient:
             for one in answer.pools
             if one.pool in _POOL_NAMES
         }
-        return GossipStatus(identity, answer.build, pools, answer.pinned_cluster)
+        return GossipStatus(identity, answer.build, pools, answer.pinned_cluster, answer.stays_out)
 
     async def list_members(
         self, pool: str = LAN, status: MemberStatus | None = None, timeout_s: float | None = None, *, name: str = ""
@@ -203,9 +205,9 @@ class GossipClient:
         answer = await answer_of(self._stub.Join(request, timeout=timeout_s))
         return JoinOutcome(answer.joined, {failure.address: failure.reason for failure in answer.failures})
 
-    async def leave(self, pool: str | None = None, timeout_s: float = LEAVE_TIMEOUT_S) -> None:
-        """Leaves the pool (None: both pools). Gossip then stops."""
-        await answer_of(self._stub.Leave(gossip_pb2.LeaveRequest(pool=_pool(pool)), timeout=timeout_s))
+    async def leave(self, pool: str | None = None, timeout_s: float = LEAVE_TIMEOUT_S, *, stays_out: bool = False) -> None:
+        """Leaves the pool (None: both pools). Gossip then stops. With ``stays_out``, no later start returns to the pool automatically."""
+        await answer_of(self._stub.Leave(gossip_pb2.LeaveRequest(pool=_pool(pool), stays_out=stays_out), timeout=timeout_s))
 
     async def force_leave(self, name: str, prune: bool = False, pool: str = LAN, timeout_s: float = HOLD_S) -> None:
         """Marks a failed member as left."""

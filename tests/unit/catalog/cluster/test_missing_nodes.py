@@ -213,3 +213,28 @@ async def test_a_follower_seeks_a_node_that_gossip_has_at_another_address(near: 
     await near.until(lambda: "c" in near.role.members.members)
     near.gossip.sought.clear()
     await near.until(lambda: near.gossip.sought == {"c"})
+
+
+@pytest.mark.parametrize(
+    ("stays_out", "has_leader", "is_in_raft", "seeks"),
+    [
+        pytest.param(False, False, False, True, id="after Ctrl-C"),
+        pytest.param(True, True, True, True, id="the only voter"),
+        pytest.param(True, False, True, False, id="it has not heard of its removal"),
+        pytest.param(True, True, False, False, id="only its gossip has restarted"),
+    ],
+)
+async def test_a_server_that_stays_out_seeks_no_nodes(near: World, monkeypatch, stays_out, has_leader, is_in_raft, seeks) -> None:
+    monkeypatch.setattr(absences, "REJOIN_S", 600.0)
+    monkeypatch.setattr(member_tracker, "ASK_EVERY_S", 600.0)
+    Servers(near, "own" if is_in_raft else "other")
+    near.gossip.status.node.id = "id-own"
+    near.gossip.status.stays_out = stays_out
+    near.gossip.change(member("c"))
+    await dead(near)
+    near.consensus.lead(2 if has_leader else 0)
+    await near.until(lambda: bool(near.role.leadership.current.leader) is has_leader)
+    near.gossip.restart(settled=False)
+    calls = near.gossip.status_calls
+    await near.until(lambda: near.gossip.status_calls > calls + 3)
+    assert bool(near.gossip.sought) is seeks

@@ -138,6 +138,7 @@ class Gossip:
         self.failed: set[str] = set()
         self.clients = {"alive": 0, "failed": 0}
         self.unanswered_probes = 0
+        self.stays_out = False
         self._cluster = cluster
         self._members: dict[str, Member] = {}
 
@@ -159,7 +160,7 @@ class Gossip:
         failed = self.clients["failed"] + sum(each.status is MemberStatus.FAILED for each in servers)
         stats = {"members": len(servers) + sum(self.clients.values()), "failed": failed, "unanswered_probes": self.unanswered_probes}
         pool = PoolStatus(8301, self.is_joined, False, {name: str(value) for name, value in stats.items()})
-        return GossipStatus(Identity("", "", "dc1", "", ""), "", {"lan": pool})
+        return GossipStatus(Identity("", "", "dc1", "", ""), "", {"lan": pool}, stays_out=self.stays_out)
 
 
 class OneServer:

@@ -234,6 +234,19 @@ async def test_a_restarted_server_that_only_the_others_remember_is_admitted():
         await admitted(cluster.start("a", is_joined=False, has_addresses=False))
 
 
+@in_virtual_time
+async def test_a_server_that_stays_out_is_admitted_only_after_a_join():
+    async with Cluster() as cluster:
+        await started(cluster, "ab")
+        await cluster.stop("a")
+        server = cluster.start("a", is_joined=False, has_addresses=False)
+        server.gossip.stays_out = True
+        await asyncio.sleep(5)
+        assert not server.state.is_admitted
+        server.gossip.is_joined = True
+        await admitted(server)
+
+
 async def admitted(server):
     await until(lambda: server.state.cluster_id)
     return server

@@ -34,8 +34,9 @@ class Entrance:
 
     def has_met(self, servers: Iterable[Server]) -> bool:
         """Whether one of them was in the pool of this server, or had this server's address in its own. After a restart without a data
-        folder, only the others remember that."""
-        answers, met = self._contacts.answers, self._pool.sight.met
+        folder, only the others remember that. Their memory does not count after ``rostra leave``."""
+        met = self._pool.sight.met
+        answers = self._contacts.answers if self._pool.sight.may_return else {}
         return any(each.node_id in met or (each.process in answers and self._own.address in answers[each.process].met) for each in servers)
 
     @property

@@ -42,6 +42,8 @@ class Sight(Struct, frozen=True):
     """More members are alive than failed."""
     is_joining: bool = False
     """This node has addresses to join, and none has answered yet."""
+    may_return: bool = False
+    """Gossip has confirmed that this node does not stay out after ``rostra leave``."""
 
 
 class Pool:
@@ -60,12 +62,14 @@ class Pool:
     async def refresh(self, timeout_s: float) -> None:
         """Asks gossip for the part of ``sight`` that is in no event."""
         with contextlib.suppress(RostraError):
-            if (pool := (await self._gossip.get_status(timeout_s)).pools.get(LAN)) is not None:
+            status = await self._gossip.get_status(timeout_s)
+            if (pool := status.pools.get(LAN)) is not None:
                 self.sight = replace(
                     self.sight,
                     is_deaf=int(pool.stats.get("unanswered_probes", 0)) >= DEAF_PROBES,
                     has_most=2 * int(pool.stats.get("failed", 0)) < int(pool.stats.get("members", 0)) - int(pool.stats.get("left", 0)),
                     is_joining=self._has_addresses and not pool.settled,
+                    may_return=not status.stays_out,
                 )
 
     async def run(self) -> None:
