@@ -393,7 +393,7 @@ class AntiEntropy:
                 name = folded
         if kind == "service":
             return self._removal_of_service(key, name)
-        removal, credentials = Deregistration(node.name, check_id=name), self._credentials.for_removal(self._tokens.get(key, ""))
+        removal, credentials = Deregistration(node.name, check_id=name), self._credentials_to_remove_check(key)
         return Step(removal, f"removal of check '{name}'", {key: None}, credentials, is_alone=key in self._refusals)
 
     def _removal_of_service(self, key: str, service_id: str) -> Step:
@@ -401,6 +401,14 @@ class AntiEntropy:
         gone = {each: None for each in self._order.checks_of(service_id) if each not in self._under_way}
         credentials = self._credentials.for_removal(self._tokens.get(key, ""))
         return Step(command, f"removal of service '{service_id}'", {key: None, **gone}, credentials, is_alone=key in self._refusals)
+
+    def _credentials_to_remove_check(self, key: str) -> Credentials:
+        """The token of the service comes last: if a rule denies the service, the agent's token cannot remove a failing check."""
+        credentials = self._credentials.for_removal(self._tokens.get(key, ""))
+        service = self._state.service(self._order.service_of(key))
+        if service is None:
+            return credentials
+        return Credentials(tuple(dict.fromkeys((*credentials.secrets, self._credentials_of(service).secrets[0]))))
 
     def _token_of_service(self, check: Check) -> str | None:
         return self._tokens.get(catalog_key(node_service_key(check.service_id)))
