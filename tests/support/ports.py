@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import random
 import socket
+import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, fields
 from pathlib import Path
@@ -14,7 +15,8 @@ FIRST, LAST, BLOCK = 10_000, 65_000, 100
 
 def free_port(host: str = "127.0.0.1") -> int:
     """A port on which neither TCP nor UDP is in use at ``host``; each is given once."""
-    return next(port for port in _ports if _is_free(host, port))
+    with _taking:  # two threads cannot run one generator
+        return next(port for port in _ports if _is_free(host, port))
 
 
 def _own_ports() -> Iterator[int]:
@@ -52,6 +54,7 @@ def _is_free(host: str, port: int) -> bool:
 
 
 _ports = _own_ports()
+_taking = threading.Lock()
 
 
 @dataclass(frozen=True, slots=True)
