@@ -85,7 +85,7 @@ async def test_autopilot_adds_only_a_node_that_was_admitted_as_a_server(for_serv
 @pytest.mark.usefixtures("_any_version")
 @pytest.mark.parametrize("other", [replace(member(id=ID_2), address="10.0.0.66"), member(id=ID_3), member(server=True, id=ID_2)])
 @in_virtual_time
-async def test_a_member_that_does_not_fit_neither_changes_a_node_nor_keeps_it_passing_nor_removes_it(other: Member) -> None:
+async def test_a_member_that_does_not_fit_neither_changes_a_node_nor_keeps_it_passing_nor_revokes_it(other: Member) -> None:
     async with cluster() as world:
         await join(world)
         world.gossip.change(other)
@@ -93,12 +93,16 @@ async def test_a_member_that_does_not_fit_neither_changes_a_node_nor_keeps_it_pa
         await asyncio.sleep(REJOIN_S + 2 * SOON_S)
         assert seen(world) == (ID_2, HOST, "critical")
         assert (await world.access.admitted_nodes())[0].state == "unverified"
-        world.gossip.change(replace(other, status=MemberStatus.LEFT))
+        assert ("a", "consul") not in world.role.driver.state.store.services
+        world.consensus.disputed = {"a"}
+        world.gossip.change(replace(other, status=MemberStatus.LEFT))  # force-leave has no other record of the name to mark
         await asyncio.sleep(SOON_S)
+        assert seen(world) == (ID_2, HOST, "critical"), "another server sees the node alive"
+        world.consensus.disputed = set()
         world.gossip.reap("a")
         await asyncio.sleep(SOON_S)
-        assert seen(world) == (ID_2, HOST, "critical")
-        assert ("a", "consul") not in world.role.driver.state.store.services
+        assert seen(world) is None
+        assert "a" in [each.name for each in await world.access.admitted_nodes()]
 
 
 @pytest.mark.ci
