@@ -132,7 +132,7 @@ class AntiEntropy:
         return self._there.get(key) is not None and key not in self._differing
 
     def verify(self, key: str, value: Value | None, now: float) -> None:
-        """Makes an ``assumed`` entry due unless it equals ``value``, which the catalog has now. None: it is missing or hidden."""
+        """Makes an ``assumed`` entry due unless it equals ``value``, which the catalog has now. None: it is missing."""
         key = catalog_key(key)
         here = self._here(key)
         if here is None or not self._is_assumed(key):
@@ -405,7 +405,8 @@ class AntiEntropy:
     def _credentials_to_remove_check(self, key: str) -> Credentials:
         """The token of the service comes last: if a rule denies the service, the agent's token cannot remove a failing check."""
         credentials = self._credentials.for_removal(self._tokens.get(key, ""))
-        service = self._state.service(self._order.service_of(key))
+        there = self._order.check_there(key)
+        service = None if there is None else self._state.service(there.service_id)
         if service is None:
             return credentials
         return Credentials(tuple(dict.fromkeys((*credentials.secrets, self._credentials_of(service).secrets[0]))))
@@ -423,14 +424,24 @@ class AntiEntropy:
 
     def _carried_checks(self, service_id: str) -> Iterator[Check]:
         """Yields the checks to send with their service, also unchanged ones: another client may have removed the instance. A passing
-        check goes in a command of its own if it has another token, or was refused on its own."""
+        check goes in a command of its own if it has another token, or was refused on its own. So does one that needs its own token
+        to leave its former owner."""
         token = self._tokens.get(catalog_key(node_service_key(service_id)), "")
         for check in self._state.checks_of(service_id):
             key = catalog_key(node_check_key(check.check_id))
             is_paused = key in self._refusals and key not in self._differing
-            goes_alone = check.status is HealthStatus.PASSING and (is_paused or self._tokens.get(key, "") != token)
+            has_other_token = self._tokens.get(key, "") != token
+            if check.status is HealthStatus.PASSING:
+                goes_alone = has_other_token or is_paused
+            else:
+                goes_alone = has_other_token and self._is_taken_over(key, check)
             if self._here(key) is check and not goes_alone:
                 yield check
+
+    def _is_taken_over(self, key: str, check: Check) -> bool:
+        """Whether the catalog has the check at another owner, which stays."""
+        there = self._order.check_there(key)
+        return there is not None and owner_of(there) != owner_of(check) and self._here(owner_of(there)) is not None
 
 
 def _as_many_as_fit(checks: Iterable[Check], room: int) -> Iterator[Check]:

@@ -80,8 +80,7 @@ class _Holder(NamedTuple):
 
 class Push:
     """Syncs ``state`` to the catalog. ``synced`` is True after the first complete sync; entries that the catalog refuses do not count.
-    ``population`` returns the number of agents; 0: unknown. Nothing is sent once ``has_left`` is true, because any registration would
-    add the node again."""
+    ``population`` returns the number of agents; 0: unknown. ``has_left`` returns whether the node has begun to leave."""
 
     def __init__(
         self,
@@ -176,7 +175,7 @@ class Push:
         """Returns when the catalog and this process's views of it have the current state of ``keys``, or when the catalog has refused
         them; after ``SYNC_WAIT_MAX_S`` at the latest. If the catalog did not answer at all in that time, later calls return at once until
         a leader is known again. ``verifies``: also restores the entries that another client has changed or removed."""
-        if self._has_left() or self._refusal.lasts or (self._is_silent and not self._reader.contact.known_leader):
+        if self._awaits_removal() or self._refusal.lasts or (self._is_silent and not self._reader.contact.known_leader):
             return
         loop = asyncio.get_running_loop()
         started = loop.time()
@@ -188,7 +187,7 @@ class Push:
             self._is_silent = self._heard_at < started
 
     async def _verify(self, keys: Collection[str]) -> None:
-        """Queues those of ``keys`` that a fresh read does not confirm. Without a leader, a full comparison follows later."""
+        """Queues those of ``keys`` that a fresh read shows as changed or removed. Without a leader, a full comparison follows later."""
         if not self._reader.contact.known_leader:
             self.compare_soon()
             return
@@ -196,13 +195,14 @@ class Push:
             async with asyncio.timeout(SYNC_WAIT_MAX_S):
                 view = await self._read_node()
         except PermissionDenied:
-            view = None
+            return
         except (RostraError, TimeoutError):
             self.compare_soon()
             return
         for key in keys:
-            entry = None if view is None else view.get(key)
-            self._difference.verify(key, None if entry is None else entry.value, asyncio.get_running_loop().time())
+            entry = view.get(key)
+            if entry is not None or not view.hides:  # hidden is not absent
+                self._difference.verify(key, None if entry is None else entry.value, asyncio.get_running_loop().time())
         if self._difference.has_due:
             self._news.set()
 
@@ -276,9 +276,13 @@ class Push:
             elif before is not None and loads != before[0]:
                 self.compare_soon()
 
+    def _awaits_removal(self) -> bool:
+        """Whether nothing may be sent, because any registration would add the node again. A leader does not remove its own node."""
+        return self._has_left() and self._reader.contact.leader != self._state.node.name
+
     async def _keep_in_line(self) -> None:
         loop = asyncio.get_running_loop()
-        while not self._has_left():
+        while not self._awaits_removal():
             self._news.clear()
             try:
                 compares = self._compare_at <= loop.time()
@@ -369,7 +373,7 @@ class Push:
         refusals: list[RostraError] = []
         if due and due[0] == NODE_ENTRY_KEY:  # on its own, first: any other command would register the node again
             refusals += await self._push_some(list(self._difference.steps([due.popleft()])), loop)
-        while due and not self._has_left():
+        while due and not self._awaits_removal():
             steps = self._difference.steps(chain(self._callers.keys(), _taken_from(due)))
             refusals += await self._push_some(list(islice(steps, AT_ONCE)), loop)
         return refusals

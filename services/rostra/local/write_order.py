@@ -77,10 +77,9 @@ class WriteOrder:
         folded = service_id.lower()
         return [key for key, check in self._checks_there.items() if check.service_id.lower() == folded]
 
-    def service_of(self, key: str) -> str:
-        """Returns the ID of the service that has the check in the catalog; empty if there is none."""
-        check = self._checks_there.get(key)
-        return "" if check is None else check.service_id
+    def check_there(self, key: str) -> Check | None:
+        """Returns the check that the catalog has, or may have."""
+        return self._checks_there.get(key)
 
     def before_service(self) -> list[str]:
         """Returns the keys to write before a service is registered."""

@@ -4,11 +4,13 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.common.model.catalog import Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.consistency import Contact
 from rostra.errors import NoLeader
 from rostra.local.core import Definitions
-from tests.support.virtual_time import skip
+from tests.support.virtual_time import in_virtual_time, skip
 from tests.support.waiting import until
 
+from .judged_node import Servers, running
 from .running_driver import living, ttl
 from .small_catalog import SmallCatalog
 
@@ -99,3 +101,21 @@ async def test_a_node_that_is_leaving_does_not_register_itself_again(life):
     await life.driver.change(register)
     await skip(100.0)
     assert life.cluster.written == []
+
+
+async def test_the_only_server_keeps_syncing_while_it_leaves(life, monkeypatch):
+    monkeypatch.setattr(type(life.cluster), "contact", Contact(known_leader=True, leader="n1"))
+    life.driver._push._has_left = lambda: True
+    await life.driver.change(lambda state, now: state.deregister_service("web", now))
+    assert not life.cluster.catalog.services
+
+
+@pytest.mark.parametrize("agent_token", [{"agent": 'node "n1" { policy = "write" }'}, {}], ids=["only node", "unknown"])
+@in_virtual_time
+async def test_an_unchanged_registration_writes_nothing_if_the_agent_may_not_read_it(agent_token):
+    servers = Servers(web='service "web" { policy = "write" }', **agent_token)
+    async with running(servers, lambda state: state.register_service(WEB, token="web", now=0.0)) as agent:
+        index = servers.book.state.applied_index
+        agent.state.register_service(WEB, token="web", now=0.0)
+        await agent.push.wait_until_synced(agent.state.take_changes(), verifies=True)
+        assert (servers.healthy(), servers.book.state.applied_index) == ({"web"}, index)

@@ -160,3 +160,13 @@ async def test_random_reloads_with_lost_responses(servers, seed):
             await asyncio.sleep(10)
             assert_synced(servers, agent.state)
             assert set().union(*servers.seen) <= before | servers.healthy()
+
+
+@in_virtual_time
+async def test_a_failing_check_moves_with_its_own_token_if_the_new_service_may_not_take_it():
+    servers = Servers(agent=NODE, both=SERVICES, **{name: f'service "{name}" {{ policy = "write" }}' for name in "ab"})
+    tokens = {node_service_key("a"): "a", node_service_key("b"): "b", node_check_key("k"): "both"}
+    a, b = Service("a", "a"), Service("b", "b")
+    async with running(servers, define(Definitions([(a, [ttl("k")])], tokens=tokens))) as agent:
+        await agent.change(define(Definitions([(a, []), (b, [ttl("k")])], tokens=tokens)))
+        assert_synced(servers, agent.state)
