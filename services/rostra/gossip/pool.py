@@ -484,6 +484,9 @@ class Pool:
         config, known = self.config, self._known
         wanted = known.addresses if config.rejoins_after_leave or not (known.has_left or known.stays_out) else ()
         peers = [address for address in wanted if address != str(self.address)]
+        if self.stays_out and known.addresses and not (config.start_join or config.retry_join):
+            advice = "To return, run rostra join, or restart with -rejoin."
+            _log.warning("this node does not rejoin its former peers after rostra leave", extra={"pool": config.pool, "advice": advice})
         search = DiscoverySettings(peers, config.start_join, config.retry_join, config.timing.reconnect_interval_s)
         discovery = PoolDiscovery(config.pool, self.join, self, self._rng)
         await discovery.find(search)

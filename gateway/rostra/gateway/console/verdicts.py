@@ -104,7 +104,7 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_
         if sum(each["serf_status"] == MemberStatus.ALIVE.value for each in cluster["servers"]) >= cluster["needed"]:
             advice = (
                 "Enough servers are running. Check that they can reach each other's server port, and that none is missing here. Read "
-                "their logs."
+                "their logs. After rostra leave, a server returns only with rostra join or -rejoin."
             )
             return Verdict(state, text, advice)
         return Verdict(state, text, "Start the servers that are down. If most are permanently lost, follow the recovery guide.")

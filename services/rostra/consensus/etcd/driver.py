@@ -173,6 +173,8 @@ class EtcdConsensus:
         elif other := entrance.stranger or entrance.awaited:
             unmet = f"Server {other.name} at {other.address} uses the prefix {state.keys.prefix} in etcd, and gossip has not met it."
             waits = "" if state.is_admitted else " This server does not serve reads from that log or write to it."
+            if entrance.stays_out:
+                waits += " It stays out after rostra leave. To return, keep its data, and run rostra join or restart it with -rejoin."
             found["other_cluster" if entrance.stranger else "cut_off"] = unmet + waits
         elif self.contacts.is_cut_off and self.contacts.reason and not found:  # else its list of servers may be old
             found["cut_off"] = f"Here, {self.contacts.reason}."

@@ -42,8 +42,8 @@ class Sight(Struct, frozen=True):
     """More members are alive than failed."""
     is_joining: bool = False
     """This node has addresses to join, and none has answered yet."""
-    may_return: bool = False
-    """Gossip has confirmed that this node does not stay out after ``rostra leave``."""
+    stays_out: bool | None = None
+    """Whether this node stays out after ``rostra leave``; None until gossip has responded."""
 
 
 class Pool:
@@ -69,7 +69,7 @@ class Pool:
                     is_deaf=int(pool.stats.get("unanswered_probes", 0)) >= DEAF_PROBES,
                     has_most=2 * int(pool.stats.get("failed", 0)) < int(pool.stats.get("members", 0)) - int(pool.stats.get("left", 0)),
                     is_joining=self._has_addresses and not pool.settled,
-                    may_return=not status.stays_out,
+                    stays_out=status.stays_out,
                 )
 
     async def run(self) -> None:
