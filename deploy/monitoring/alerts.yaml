@@ -155,7 +155,7 @@ groups:
           >= clamp_min(0.1 * max by (job) (rostra_catalog_agentless_instances{job=~"rostra.*"}), 20)
         labels: {severity: warning}
         annotations:
-          summary: "A tenth of the agentless instances of {{ $labels.job }} have expired within five minutes."
+          summary: "{{ $labels.job }} had at least one TTL expiry per ten agentless instances within five minutes."
           runbook: docs/guides/operate/monitoring.md#rostraagentlessexpiries
 
       - alert: RostraRegistrationsRefused

@@ -65,7 +65,7 @@ class Answer:
 
 
 class GatewayElsewhere(Unavailable):
-    """Nothing listens at the default address, and the environment is that of services in separate containers."""
+    """Nothing listens at the default address, and the data directory belongs to other services than the gateway."""
 
     ADVICE = "Outside the gateway's container or host, set -http-addr or CONSUL_HTTP_ADDR to its address: with Compose, gateway:8500."
 
@@ -84,6 +84,7 @@ class Api:
         address = given.get("http_addr") or environ.get("CONSUL_HTTP_ADDR", "")
         gossip = environ.get("ROSTRA_UPSTREAMS_GOSSIP", "")
         self._may_be_elsewhere = not address and bool(gossip) and not gossip.startswith("unix:")
+        self._data_dir = environ.get("ROSTRA_DATA_DIR", "")
         if "@" in address:  # a user and a password are ignored
             address = re.sub(r"^(https?://)?[^/]*@", r"\1", address)
         flags: dict[str, Any] = {name: given.get(name) or "" for name in _FLAGS}
@@ -257,10 +258,15 @@ class Api:
         try:
             yield
         except OSError as error:
-            if self._may_be_elsewhere and isinstance(error, ConnectionRefusedError):
-                raise GatewayElsewhere(f"{_failed(doing)}: {self._agent.url}: {reason_of(error)}. {GatewayElsewhere.ADVICE}") from error
+            failure = f"{_failed(doing)}: {self._agent.url}: {reason_of(error)}"
             hint = self._https_hint() if isinstance(error, (ConnectionResetError, BrokenPipeError)) else ""
-            raise Unavailable(f"{_failed(doing)}: {self._agent.url}: {reason_of(error)}; {_advice(error)}{hint}") from error
+            if self._may_be_elsewhere and isinstance(error, ConnectionRefusedError):
+                roles = _roles_in(self._data_dir)
+                if not roles:
+                    hint = f". {GatewayElsewhere.ADVICE.removesuffix('.')}"
+                elif "gateway" not in roles:
+                    raise GatewayElsewhere(f"{failure}. {GatewayElsewhere.ADVICE}") from error
+            raise Unavailable(f"{failure}; {_advice(error)}{hint}") from error
         except http_wire.NotHttp as error:
             raise Unavailable(f"{_failed(doing)}: {self._agent.url} does not speak HTTP ({error}){self._https_hint()}") from error
 
@@ -295,6 +301,14 @@ def _hint(token_source: str) -> str:
     if token_source:
         return f"Results may be hidden: the token from {token_source} may not read all of them."
     return "Results may be hidden: no token was given (-token, CONSUL_HTTP_TOKEN), and the agent's own may not read all of them."
+
+
+def _roles_in(data_dir: str) -> set[str]:
+    """Returns the roles that have ever run on this data directory, or none if it cannot be read."""
+    try:
+        return {name.removesuffix(".lock") for name in os.listdir(data_dir) if name.endswith(".lock")}
+    except OSError:
+        return set()
 
 
 def _advice(error: OSError) -> str:

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from rostra.agent.folder import DataFolder
 from rostra.cli.commands import status as command
 from rostra.views.callers import UNREACHABLE
 
@@ -109,3 +110,25 @@ def test_in_a_pipe_the_services_row_is_aligned_and_repeats_no_details(rostra, ag
     header, services, roles, *_ = rostra("status", *flags).out.splitlines()[2:]
     assert services.split() == ["services", state, "See", "roles."]
     assert header.index("State") == services.index(state) == roles.index(state)
+
+
+@pytest.mark.parametrize(
+    ("roles", "state", "names_address"),
+    [
+        (["gateway", "local"], "critical", False),
+        (["dns", "gateway"], "critical", False),
+        (["catalog"], "unknown", True),
+        (["gossip"], "unknown", True),
+        ([], "critical", True),
+    ],
+)
+def test_a_dead_gateway_is_critical_except_on_the_host_of_another_service(monkeypatch, tmp_path, capsys, roles, state, names_address):
+    if roles:
+        DataFolder(tmp_path / "data", roles).release()
+    monkeypatch.setattr("rostra.client.settings.ADDRESS", "127.0.0.1:1")
+    monkeypatch.delenv("CONSUL_HTTP_ADDR", raising=False)
+    monkeypatch.setenv("ROSTRA_UPSTREAMS_GOSSIP", "gossip")
+    monkeypatch.setenv("ROSTRA_DATA_DIR", str(tmp_path / "data"))
+    assert command.run(["-format=json"]) == 2
+    output = capsys.readouterr().out
+    assert (json.loads(output)["state"], "gateway:8500" in output) == (state, names_address)

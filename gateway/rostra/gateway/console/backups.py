@@ -10,7 +10,7 @@ from rostra.common.durations import format_duration
 from rostra.common.model.admission import epoch_of
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.secrets import RecoveryMark
-from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, unanswered
+from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, merged, unanswered
 
 GRACE_S: Final = 60
 """A backup is overdue after two intervals and this time, which is for clocks that differ."""
@@ -35,18 +35,22 @@ def of_backups(servers: Sequence[Member], now_s: float, present: RecoveryMark | 
     ages = {name: now_s - each.last_s for name, each in reports.items() if each.last_s is not None}
     recent = {name for name, age_s in ages.items() if abs(age_s) <= 2 * reports[name].interval_s + GRACE_S}
     text = _last_one(reports, ages)
+    problems: list[Verdict | None] = []
     if behind := [name for name, each in reports.items() if each.is_failing or (name in ages and name not in recent)]:
-        text += f" Failing or overdue on {_names(behind)}."
-        return Verdict(
-            State.WARNING if recent else State.CRITICAL, text, 'Look for "scheduled backup failed" in the logs of those servers.'
-        )
-    if not ages:
+        advice = 'Look for "scheduled backup failed" in the logs of those servers.'
+        problems.append(Verdict(State.WARNING if recent else State.CRITICAL, f"Failing or overdue on {_names(behind)}.", advice))
+    elif not ages:
         return Verdict(State.UNKNOWN, text, "Try again when the servers have a leader.")
     if untidy := [name for name, each in reports.items() if each.cannot_delete]:
-        text += f" Old ones cannot be deleted by {_names(untidy)}."
-        return Verdict(State.WARNING, text, 'Look for "old backups cannot be deleted" in the logs of those servers.')
-    if (fault := _of_content(living, reports, present)) is not None:
-        return Verdict(fault.state, f"{text} {fault.text}", fault.advice)
+        advice = 'Look for "old backups cannot be deleted" in the logs of those servers.'
+        problems.append(Verdict(State.WARNING, f"Old ones cannot be deleted by {_names(untidy)}.", advice))
+    if saving := {name: each for name, each in reports.items() if name not in behind}:
+        problems.append(_of_content(living, saving, present))
+    if present is not None:
+        problems.append(_of_keys(living, present))
+    if any(problems):
+        found = merged(*filter(None, problems))
+        return Verdict(found.state, f"{text} {found.text}", found.advice)
     text += f" Servers that have a recent one: {len(recent)} of {len(living)}."
     if present is not None and present.mark and (older := [name for name, each in reports.items() if each.mark is None]):
         text += f" Those of {_names(older)} may lack the latest members and secrets, because version 0.4 saves only by the clock."
@@ -54,7 +58,7 @@ def of_backups(servers: Sequence[Member], now_s: float, present: RecoveryMark | 
 
 
 def _of_content(living: Sequence[Member], reports: Mapping[str, BackupReport], present: RecoveryMark | None) -> Verdict | None:
-    """None if the newest backups have the present members and secrets, and all servers seal to one key."""
+    """None if the newest backups have the present members and secrets."""
     if present is None:
         text = "No server has confirmed that it has the present members and secrets."
         return Verdict(State.UNKNOWN, text, "Try again when the servers have a leader, and all have version 0.5.")
@@ -64,6 +68,11 @@ def _of_content(living: Sequence[Member], reports: Mapping[str, BackupReport], p
         lacks = "the present members and secrets" if present.mark else "the present backup key, or a restore"
         advice = "Try again in a few seconds: the servers save automatically. A large catalog takes longer."
         return Verdict(State.WARNING, f"No backup with {lacks} is known yet on {_names(outdated)}.", advice)
+    return None
+
+
+def _of_keys(living: Sequence[Member], present: RecoveryMark) -> Verdict | None:
+    """None if all servers encrypt their backups to one key."""
     by_key: dict[str, list[str]] = {}
     for server in living:
         if not saves_only_by_clock(server.tags):

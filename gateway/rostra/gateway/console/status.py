@@ -75,6 +75,7 @@ class Status(Subject):
             judged = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
             of_servers = await self._situation.server_processes(request, await members or ())
         found = {subject: task.result() for subject, task in judged.items()}
+        found["servers"] = verdicts.with_own_outage(found["servers"], processes)
         if (older := of_older_agents(visible(members.result() or (), request), settings.datacenter)) is not None:
             found["servers"] = verdicts.merged(found["servers"], older)
         found |= {subject: verdict for subject, verdict in runners.result().items() if verdict is not None}

@@ -10,7 +10,7 @@ from msgspec import Struct
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
 from rostra.common.model.troubles import KINDS, LOST_CLUSTER, Kind, Trouble, reports_troubles, troubles_in
-from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict
+from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, merged
 
 WELL: Final = {
     "sync": "This node has no uncommitted changes, and its copy of the catalog is up to date.",
@@ -57,7 +57,8 @@ def of_refusal(processes: Sequence[NodeProcess]) -> Verdict | None:
     """The verdict ``identity`` for a caller without rights, if the servers refuse this node. No token can be checked at such a node, so
     everybody is told; but only the fixed words of the kind, without names and paths."""
     own = {each.kind for process in processes for each in process.troubles}
-    return next((Verdict(State.CRITICAL, KINDS[kind].text, KINDS[kind].advice) for kind in REFUSALS if kind in own), None)
+    refusals = [Verdict(State.CRITICAL, KINDS[kind].text, KINDS[kind].advice) for kind in REFUSALS if kind in own]
+    return merged(*refusals) if refusals else None
 
 
 def has_lost_cluster(members: Iterable[Member]) -> bool:

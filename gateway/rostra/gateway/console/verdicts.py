@@ -60,11 +60,13 @@ def worst(states: Iterable[State]) -> State:
     return max(states, key=list(State).index)
 
 
-def merged(one: Verdict, other: Verdict) -> Verdict:
-    """One verdict for two about the same subject. Good news is dropped beside bad news."""
-    if State.PASSING in (one.state, other.state):
-        return one if other.state is State.PASSING else other
-    return Verdict(worst((one.state, other.state)), f"{one.text} {other.text}", f"{one.advice} {other.advice}")
+def merged(first: Verdict, *others: Verdict) -> Verdict:
+    """One verdict for several about the same subject. Good news is dropped beside bad news."""
+    problems = [each for each in (first, *others) if each.state is not State.PASSING]
+    if not problems:
+        return first
+    text = " ".join(each.text for each in problems)
+    return Verdict(worst(each.state for each in problems), text, " ".join(dict.fromkeys(each.advice for each in problems)))
 
 
 def forbidden(right: str) -> Verdict:
@@ -89,9 +91,8 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_
             advice = "Join the cluster: rostra join ADDRESS. If that fails, the agent log shows the cause: the address, or the gossip key."
             advice = BOOTSTRAP if has_consensus else advice
         else:
-            advice = (
-                "Check that a server and its catalog are running, that its port is reachable, and that this node's certificate is valid."
-            )
+            advice = "Check that a server and its catalog are running, and that its port is reachable."
+            advice += " With TLS, check that this node's certificate is valid."
             advice += f" {CHECK_ETCD}" if cluster["on_etcd"] else ""
         return Verdict(state, f"This node reaches no server: {unreached.removeprefix(FOR_CLIENTS)}.", advice)
     if state is State.CRITICAL:
@@ -123,6 +124,15 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_
     return Verdict(state, text)
 
 
+def with_own_outage(servers: Verdict, processes: Sequence[NodeProcess]) -> Verdict:
+    """Puts the likeliest fix first in the verdict about the servers: starting what this node needs to reach them, or to be one."""
+    missing = {"gossip", "consensus", "catalog"} - _served(processes)
+    names = [each.name for each in _gone(processes) if missing.intersection(each.roles)]
+    if not names or servers.state is State.PASSING or servers.text == FORBIDDEN:
+        return servers
+    return Verdict(servers.state, servers.text, f"Start {', '.join(names)} on this node again. If that does not help: {servers.advice}")
+
+
 def _with_role(reason: str) -> str:
     """Adds the role to those of autopilot's reasons that concern consensus without naming it."""
     is_silent = reason.partition(": ")[2].startswith(("it has not answered the leader", "no answer to the leader"))
@@ -133,22 +143,32 @@ def of_services(processes: Sequence[NodeProcess]) -> Verdict:
     """For the processes of this node."""
     if not processes:
         return unanswered("the process list is not available yet")
-    served = {role for each in processes if each.state.is_up for role in each.roles}
-    if gone := [each for each in processes if each.state in (ProcessState.DOWN, ProcessState.STOPPED)]:
+    served = _served(processes)
+    problems = []
+    if gone := _gone(processes):
         state = State.WARNING if all(served.issuperset(each.roles) for each in gone) else State.CRITICAL
         advice = f"Start {', '.join(each.name for each in gone)} again. The agent log shows why a process exited."
         if any(each.roles == ("local",) for each in gone):
             advice += f" {LOST_LOCAL}"
-        return Verdict(state, _states(gone), advice)
+        problems.append(Verdict(state, _states(gone), advice))
     if waiting := [each for each in processes if each.state is ProcessState.WAITING]:
-        return Verdict(
-            State.WARNING, _states(waiting), "If this persists, fix the servers first, then check the agent log for what is missing."
-        )
+        advice = "If a process keeps waiting, fix the servers first, then check the agent log for what is missing."
+        problems.append(Verdict(State.WARNING, _states(waiting), advice))
+    if problems:
+        return merged(*problems)
     if unknown := [each for each in processes if each.state is not ProcessState.RUNNING]:
         return Verdict(State.UNKNOWN, _states(unknown), "Try again in a few seconds.")
     count = f"{len(processes)} processes" if len(processes) > 1 else "one process"
     lacks_local = "gossip" in served and "local" not in served
     return Verdict(State.PASSING, f"All run, in {count}." + (f" {WITHOUT_LOCAL}" if lacks_local else ""))
+
+
+def _served(processes: Sequence[NodeProcess]) -> set[str]:
+    return {role for each in processes if each.state.is_up for role in each.roles}
+
+
+def _gone(processes: Sequence[NodeProcess]) -> list[NodeProcess]:
+    return [each for each in processes if each.state in (ProcessState.DOWN, ProcessState.STOPPED)]
 
 
 def _states(processes: Sequence[NodeProcess]) -> str:
@@ -241,13 +261,13 @@ def of_disk(disk: Mapping[str, Any] | None) -> Verdict:
     if not total:
         return Verdict(State.UNKNOWN, f"The file system of {path} does not report its size.", "Keep the data directory on a local disk.")
     text, advice = f"{_size(free)} of {_size(total)} are free for {path}.", "Free up disk space, or expand the volume."
-    if disk["inodesTotal"] and disk["inodesFree"] < INODES_LEAST:
-        return Verdict(State.CRITICAL, f"The file system of {path} has room for {disk['inodesFree']} more files.", "Remove files there.")
-    if free < DISK_LEAST_BYTES:
-        return Verdict(State.CRITICAL, f"Only {text}", advice)
+    space = Verdict(State.PASSING, text)
     if free < max(DISK_SMALL_BYTES, min(total * DISK_LOW_SHARE, DISK_PLENTY_BYTES)):
-        return Verdict(State.WARNING, f"Only {text}", advice)
-    return Verdict(State.PASSING, text)
+        space = Verdict(State.CRITICAL if free < DISK_LEAST_BYTES else State.WARNING, f"Only {text}", advice)
+    if disk["inodesTotal"] and disk["inodesFree"] < INODES_LEAST:
+        files = Verdict(State.CRITICAL, f"The file system of {path} has room for {disk['inodesFree']} more files.", "Remove files there.")
+        return merged(files, space)
+    return space
 
 
 def _size(count: int) -> str:

@@ -12,6 +12,7 @@ from rostra.common.access.rules import Rule
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
+from rostra.common.model.troubles import KINDS, Trouble
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import Unavailable
@@ -19,7 +20,10 @@ from rostra.gateway.console import lists, status, verdicts
 from rostra.gateway.console.backups import needs_mark, of_backups
 from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.cluster import by_autopilot, by_gossip
+from rostra.gateway.console.runners import of_agentless
+from rostra.gateway.console.troubles import of_refusal
 from rostra.gateway.console.verdicts import MB, OwnToken, State, Verdict
+from rostra.v1.console_pb2 import AgentlessCounts
 from tests.support.virtual_time import in_virtual_time
 
 from .servers import member, server, state, with_tags
@@ -268,3 +272,41 @@ def process(name, state="running"):
 )
 def test_services(processes, expected, dns):
     assert (verdicts.of_services(processes).state, lists._dns_service(processes)) == (expected, dns)
+
+
+LATE_AND_FULL = {"heartbeats": {"delay_ms": 2000}, "reached_limit": "agentless.max_instances", "unconfirmed_instances": 1}
+BAD_BACKUPS = [{"backup": "3600:9000:failing"}, {"backup": "3600:9000:ok:kept"}, {**CURRENT, "seal": OTHER_KEY[-8:]}]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "problems"),
+    [
+        (
+            of_agentless(AgentlessCounts(gateways="GATEWAY_PRESENCE_MISSING", **LATE_AND_FULL)),
+            ["No gateway replica", "2.0 s late", "max_instances", "held back"],
+        ),
+        (
+            of_backups([with_tags(f"s{n}", build="0.5.0", **each) for n, each in enumerate(BAD_BACKUPS)], 10_000, RecoveryMark("cd", KEY)),
+            ["overdue on s0", "deleted by s1", "yet on s2", "different keys"],
+        ),
+        (verdicts.of_services([process("dns", "down"), process("catalog", "waiting")]), ["dns is down", "catalog is waiting"]),
+        (verdicts.of_disk({"path": "d", "free": MB, "total": 900 * MB, "inodesTotal": 9, "inodesFree": 1}), ["more files", "Only 1 MB"]),
+        (
+            of_refusal([replace(process("gossip"), troubles=(Trouble("log_lost"), Trouble("wrong_service")))]),
+            [KINDS["log_lost"].text, KINDS["wrong_service"].text],
+        ),
+    ],
+)
+def test_no_problem_hides_another(verdict, problems):
+    assert [each for each in problems if each not in verdict.text] == []
+
+
+@pytest.mark.parametrize(
+    ("processes", "advice"),
+    [
+        ([process("catalog", "down"), process("dns", "down")], "Start catalog on this node again. If that does not help: Check."),
+        ([process("catalog", "down"), process("catalog-2"), process("dns", "down")], "Check."),
+    ],
+)
+def test_the_advice_for_the_servers_begins_with_a_dead_process_of_this_node(processes, advice):
+    assert verdicts.with_own_outage(Verdict(State.CRITICAL, "No server.", "Check."), processes).advice == advice
