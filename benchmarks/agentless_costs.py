@@ -1,4 +1,4 @@
-"""The CPU time of a heartbeat and of an idle server, with ACLs, beside the last release. Both versions run at the same time.
+"""The CPU time of a heartbeat and of an idle server, with ACLs, beside two releases. All versions run at the same time.
 
 Each has one durable server of a secure cluster and one replica.
 """
@@ -9,6 +9,7 @@ import argparse
 import asyncio
 import statistics
 import sys
+import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Final
@@ -25,6 +26,14 @@ IDLE_S: Final = 40.0
 SETTLE_S: Final = 15.0
 TTL_S: Final = 3600
 ROUNDS: Final = 3
+OTHERS_RATE: Final = 250
+RELEASES: Final = ("0.9.0", LAST)
+"""0.9 sends each heartbeat as a call."""
+FIGURES: Final = (
+    ("a heartbeat at the leader", "ms", 0.2),
+    ("a heartbeat at the replica", "ms", 1.0),
+    ("a sequential sender", "a second", None),
+)
 
 
 async def idle_ms(clusters: Sequence[Cluster], count: int) -> list[float]:
@@ -48,18 +57,34 @@ async def heartbeat_ms(cluster: Cluster, idle: float) -> tuple[float, float]:
     return ((cpu_s(leader) - leader_s) * 1000 - idle * INTERVAL_S) / count, (cpu_s(replica) - replica_s) * 1000 / count
 
 
+async def sequential_rate(cluster: Cluster) -> float:
+    """Returns the heartbeats a second of a client that waits for each response, while other clients send too."""
+    others, sender, count = Instances(cluster, int(OTHERS_RATE * INTERVAL_S)), Instances(cluster, MANY), 0
+    others.alive.update(range(others.count))
+    sending, end = asyncio.create_task(others.send_heartbeats()), time.monotonic() + INTERVAL_S
+    while time.monotonic() < end:
+        await sender.put(MANY - 1, f"check/pass/service:i{MANY - 1}?note={count}")
+        count += 1
+    sending.cancel()
+    return count / INTERVAL_S
+
+
 async def measure(clusters: Sequence[Cluster]) -> Results:
     results = Results()
     few, many = await idle_ms(clusters, FEW), await idle_ms(clusters, MANY)
-    rounds = [[await heartbeat_ms(*each) for each in zip(clusters, many, strict=True)] for _ in range(ROUNDS)]
-    for side, name in enumerate((LAST, "this version")):
+    rounds = [
+        [(*await heartbeat_ms(each, idle), await sequential_rate(each)) for each, idle in zip(clusters, many, strict=True)]
+        for _ in range(ROUNDS)
+    ]
+    names = (*RELEASES, "this version")
+    for side, name in enumerate(names):
         results.note(f"{name}: idle with {FEW} instances", few[side], "ms/s")
         results.note(f"{name}: idle with {MANY:,}, relative to that", many[side] / few[side], limit=2 if side else None)
-    for column, (place, limit) in enumerate((("leader", 0.2), ("replica", 1.0))):
-        old, new = (statistics.median(each[side][column] for each in rounds) for side in range(2))
-        results.note(f"{LAST}: a heartbeat at the {place}", old, "ms")
-        results.note(f"this version: a heartbeat at the {place}", new, "ms")
-        results.note(f"ratio at the {place}", new / old, limit=limit)
+    for column, (figure, unit, limit) in enumerate(FIGURES):
+        medians = [statistics.median(each[side][column] for each in rounds) for side in range(len(names))]
+        for name, median in zip(names, medians, strict=True):
+            results.note(f"{name}: {figure}", median, unit)
+        results.note(f"ratio to {names[0]}: {figure}", medians[-1] / medians[0], limit=limit)
     return results
 
 
@@ -69,7 +94,7 @@ def main() -> int:
     options = parser.parse_args()
     with ExitStack() as stack:
         limits = f"-hcl=agentless {{ max_instances = {2 * MANY} max_nodes = {2 * MANY} }}"
-        programs = (prepared_version(commit_of(LAST)), this_rostra())
+        programs = (*(prepared_version(commit_of(each)) for each in RELEASES), this_rostra())
         clusters = [Cluster(stack.enter_context(temporary_site(limits)), ["replica"], servers=1, program=each) for each in programs]
         return uvloop.run(measure(clusters)).finish(options.json)
 

@@ -12,6 +12,7 @@ import gc
 import itertools
 import random
 import re
+import statistics
 import sys
 import time
 import uuid
@@ -92,6 +93,9 @@ class Fleet:
         self.failed = 0
         self.lag_s = 0.0
         """The most by which this process was behind the schedule."""
+        self.starting: dict[int, float] = {}
+        """When each new instance at the real replica was registered as critical, until a heartbeat succeeds."""
+        self.startup_s: list[float] = []
         self.replicas = [SimulatedReplica(cluster, f"simulated-{number}") for number in range(SIMULATED)]
         self._real = Instances(cluster, count)
         self._addresses = [str(FIRST_ADDRESS + number) for number in range(2 * count)]
@@ -103,8 +107,11 @@ class Fleet:
             check = {"status": HEALTH_STATUS_PASSING, "definition": {"ttl_ms": TTL_S * 1000}}
             await self._change(number, "register_service", service={"id": service_id, "name": name, "port": 8080}, checks=[check])
         else:
-            body = {"Name": name, "ID": service_id, "Port": 8080, "Check": {"TTL": f"{TTL_S}s", "Status": "passing"}}
+            status = "passing" if number < self.count else "critical"
+            body = {"Name": name, "ID": service_id, "Port": 8080, "Check": {"TTL": f"{TTL_S}s", "Status": status}}
             await self._real.put(number, "service/register", body)
+            if status == "critical":
+                self.starting[number] = time.monotonic()
         self.alive[number % self.count] = number
 
     async def replace(self, number: int) -> None:
@@ -153,6 +160,8 @@ class Fleet:
     async def _send_over_http(self, number: int) -> None:
         try:
             await self._real.put(number, f"check/pass/service:i{number}")
+            if number in self.starting:
+                self.startup_s.append(time.monotonic() - self.starting.pop(number))
         except FAILURES:
             self.failed += self.alive.get(number % self.count) == number
 
@@ -190,7 +199,12 @@ class Phases:
             await asyncio.sleep(2 * TTL_S)
         async with self._phase("redeployment"):
             await fleet.deploy(fleet.replace, random.Random(1).sample(range(fleet.count), fleet.count // 10))
+            note("redeployment: new instances that pass before its end", len(fleet.startup_s))
             await asyncio.sleep(2 * TTL_S)
+            note("redeployment: new instances that pass", len(fleet.startup_s))
+            note("redeployment: new instances that do not", len(fleet.starting), limit=0)
+            note("redeployment: median time until one passes", statistics.median(fleet.startup_s), "s")
+            note("redeployment: longest time until one passes", max(fleet.startup_s), "s")
         async with self._phase("killed leader", elections=1):
             self._stopped = {fleet.alive.pop(number) for number in range(STOPPED)}
             (await asyncio.to_thread(cluster.leader)).kill()

@@ -10,6 +10,7 @@ import random
 from contextlib import suppress
 from dataclasses import dataclass
 
+from rostra.catalog.agentless.timers import GRACE_S
 from rostra.common.model.catalog import HealthStatus, Node, Registration
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.sessions import Session
@@ -55,9 +56,14 @@ class Delays:
         self.holders = {}
         """By session: until when its application may assume that it has the lock."""
         self.live_sessions = set()
+        self.allowed = {}
+        """By instance: the status of its last acknowledged heartbeat, and of an unanswered one."""
+        self.refusals = 0
 
     async def reach(self, side):
         """A paused replica leaves requests in its sockets, and then needs a second to read them."""
+        if self.replicas[side].link.is_broken:  # the load balancer avoids it
+            side = 1 - side
         if now() < self.paused_until[side]:
             await asyncio.sleep(self.paused_until[side] - now() + self.rng.random())
         return self.replicas[side]
@@ -74,6 +80,21 @@ class Delays:
         while True:
             self.tasks.create_task(heartbeat())
             await asyncio.sleep(self.beat_s)
+
+    async def run_changing_application(self, name):
+        """Sends one status after another, to any replica. Its TTL outlasts the run."""
+        await self.leader.register(name, ttl(3600))
+        acknowledged = HealthStatus.PASSING
+        while True:
+            status = self.rng.choice((HealthStatus.PASSING, HealthStatus.WARNING, HealthStatus.CRITICAL))
+            self.allowed[name] = {acknowledged, status}
+            try:
+                await self.rng.choice(self.replicas).beat(name, status.name)
+                acknowledged = status
+            except RostraError:
+                self.refusals += 1
+            self.allowed[name] = {acknowledged}
+            await asyncio.sleep(self.rng.uniform(0, 15))
 
     async def run_contender(self, side):
         """Renews a session for a while, and then freezes without releasing the lock."""
@@ -127,6 +148,18 @@ class Delays:
         await self.pass_time(5)
         self.replicas[side] = Replica(self.leader.channel, next(self.names))
 
+    async def partition_replica(self, side):
+        self.replicas[side].link.is_broken = True
+        await self.pass_time(self.rng.choice((8, 30)))
+        self.replicas[side].link.is_broken = False
+
+    async def restart_leader(self, side):
+        """The leader forgets its timers just before a partitioned replica delivers what it has kept."""
+        await self.partition_replica(side)
+        await self.leader.elect()
+        for death in self.deaths:
+            death.since = now() + GRACE_S
+
     async def starve_leader(self, _):
         """The leader serves 3 % of the time, and requests queue before it."""
         applied, links, period_s = self.leader.role.driver.applied, [each.link for each in self.replicas], self.rng.choice((0.2, 3.0))
@@ -155,6 +188,8 @@ class Delays:
         while now() < end:
             await asyncio.sleep(0.25)
             assert {name: self.check(name).modify_index for name in self.live} == self.live, "a live instance has expired"
+            for name, allowed in self.allowed.items():
+                assert self.check(name).status in allowed, "a refused heartbeat has changed a status, or an acknowledged one has not"
             assert all(each in self.leader.store.sessions for each in self.live_sessions), "a renewed session has ended"
             assert sum(until > now() for until in self.holders.values()) <= 1, "the lock has two holders"
             self.deaths = [each for each in self.deaths if each.exists()]
@@ -173,14 +208,17 @@ async def play(seed):
         delays = Delays(leader, tasks, seed)
         endless = [tasks.create_task(delays.run_application(next(delays.names), number % 2)) for number in range(16)]
         endless += [tasks.create_task(delays.run_contender(side)) for side in range(2)]
+        endless += [tasks.create_task(delays.run_changing_application(next(delays.names))) for _ in range(8)]
         await delays.pass_time(10)
-        faults = [delays.slow_link, delays.pause_replica, delays.kill_replica, delays.starve_leader]
+        faults = [delays.slow_link, delays.pause_replica, delays.kill_replica, delays.partition_replica]
+        faults += [delays.starve_leader, delays.restart_leader]
         for fault in delays.rng.sample(faults, len(faults)):
             await delays.step(fault)
         await delays.pass_time(CALM_S)
         await delays.add_deaths()
         await delays.pass_time(CALM_S)
         assert not delays.deaths
+        assert delays.refusals
         assert len(delays.holders) > 1, "the lock never moved"
         for task in endless:
             task.cancel()

@@ -267,7 +267,7 @@ class SendHeartbeatRequest(_message.Message):
     sender_address: _builtins.str
     """For the shared node: the apparent IP address of the application, if known."""
     late_ms: _builtins.int
-    """The heartbeat's age, if its client no longer gets the response. It then does not overwrite a newer status."""
+    """The heartbeat's age, if its client no longer gets the response. It then only restarts the TTL."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, request ID, deadline, trace."""

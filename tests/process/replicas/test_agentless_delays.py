@@ -15,7 +15,7 @@ from rostra.common.admission.folder import AdmissionFolder
 from rostra.v1.agentless_pb2 import ReportReplicaRequest
 from rostra.v1.agentless_pb2_grpc import AgentlessServiceStub
 from tests.process.admission.replicas import serves, start_replica
-from tests.process.deploy.previous import commit_of, prepared_version
+from tests.process.deploy.previous import commit_of, prepared_version, since
 from tests.process.etcd.cluster import on_etcd
 from tests.process.harness import etcd
 from tests.process.harness.defaults import SOON_S
@@ -236,8 +236,9 @@ def test_only_an_admitted_replica_slows_the_clock_and_a_clean_stop_does_not(tmp_
 
 
 @pytest.mark.parametrize("older", ["replica", "follower", "leader"])
-def test_heartbeats_with_a_process_of_0_9(owned, tmp_path, older):
-    program = prepared_version(commit_of("0.9.0"))
+@pytest.mark.parametrize("version", since("0.9.0"))
+def test_heartbeats_with_an_older_process(owned, tmp_path, version, older):
+    program = prepared_version(commit_of(version))
     with servers_in(tmp_path, 0, [SHORT_SESSIONS], network="127.60.74") as site:
         leader = site.machine("leader").start("-server", "-bootstrap", program=program if older == "leader" else None)
         follower = site.machine("follower").start("-server", f"-retry-join={leader.lan}", program=program if older == "follower" else None)
@@ -249,3 +250,23 @@ def test_heartbeats_with_a_process_of_0_9(owned, tmp_path, older):
             gateway.bring_back("gateway")
         with applications(gateway.api):
             assert gateway.api.put("/v1/agent/check/pass/service:0").is_success
+        register(gateway.api, "changing")
+        for verb, status in (("fail", "critical"), ("warn", "warning"), ("pass", "passing")):
+            gateway.api.put(f"/v1/agent/check/{verb}/service:changing").raise_for_status()
+            assert gateway.api.get("/v1/agent/checks").json()["service:changing"]["Status"] == status
+
+
+def test_a_heartbeat_that_failed_during_an_outage_releases_no_lock(owned, tmp_path):
+    (server := owned(durable_agent(tmp_path / "server"))).start()
+    (replica := owned(Replica(tmp_path / "replica", [server]))).start()
+    api = replica.api
+    service = {"Name": "web", "Address": "10.0.0.1", "Check": {"TTL": "1h", "Status": "passing"}}
+    eventually(lambda: api.put("/v1/agent/service/register", service).is_success, SOON_S)
+    session = api.put("/v1/session/create", {"Checks": ["service:web"]}).json()["ID"]
+    assert api.put(f"/v1/kv/lock?acquire={session}").json()
+    server.kill()
+    assert api.put("/v1/agent/check/fail/service:web", within_s=30).is_error
+    server.start()
+    eventually(lambda: metric(api, "rostra_replica_undelivered_heartbeats") == 0, SOON_S)
+    assert api.get("/v1/health/checks/web").json()[0]["Status"] == "passing"
+    assert api.get("/v1/kv/lock").json()[0]["Session"] == session

@@ -108,7 +108,9 @@ def build_http(
         reader=hub,
         writer=hub,
         datacenters=views.datacenters,
-        agent=AgentClient(local, HOLD_S if replica is None else call_limit_s(settings.server.rpc_hold_timeout_s)),
+        agent=AgentClient(
+            local, HOLD_S if replica is None else call_limit_s(settings.server.rpc_hold_timeout_s), is_replica=replica is not None
+        ),
         events=EventClient(local),
         gossip=GossipClient(wiring.held("gossip")),
         dns=DnsClient(wiring.in_process),

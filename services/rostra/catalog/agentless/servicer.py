@@ -106,7 +106,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
 
     async def _at_leader(self, method: str, kind: str, request: Any, response_type: Any, attempt_s: float) -> Any:
         call = Call(_node(request.client_address), request.header.request_id, getattr(request, "sender_address", ""))
-        call.late_s = getattr(request, "late_ms", 0) / 1000
+        call.is_late = getattr(request, "late_ms", 0) > 0
 
         async def here() -> Any:
             self._heartbeats.presence.note_gateway(asyncio.get_running_loop().time())

@@ -4,7 +4,7 @@ catalog also take ``rostra.views.servers.Servers``, which chooses the server.
 ``access``            AclService: the records of access control
 ``agent``             AgentService: the services and checks of one node, and its agent
 ``agentless``         AgentlessService: the same for a virtual node
-``heartbeat_outbox``  keeps a replica's heartbeats until ``agentless`` has delivered them
+``heartbeat_outbox``  keeps a replica's heartbeats until ``agentless`` has delivered them; ``heartbeat_calls`` orders its single calls
 ``catalog``           CatalogService: single reads and writes
 ``topic_lists``       CatalogStreamService: large lists without a view
 ``catalog_stream``    CatalogStreamService: the Write and Watch streams; ``messages`` and ``token_messages`` are the values on them

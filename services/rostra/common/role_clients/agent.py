@@ -48,8 +48,10 @@ class AgentDescription(Struct, frozen=True):
 class AgentClient:
     """Methods raise the same ``rostra.errors`` as the agent. ``limit_s`` is the default time limit of a call."""
 
-    def __init__(self, channel: aio.Channel, limit_s: float = HOLD_S) -> None:
+    def __init__(self, channel: aio.Channel, limit_s: float = HOLD_S, *, is_replica: bool = False) -> None:
         self._limit_s = limit_s
+        self._heartbeat_limit_s = None if is_replica else limit_s
+        """A replica limits each step itself. An earlier timeout would answer a request whose status change is still in flight."""
         self._stub = AgentServiceStub(channel)
 
     async def get_self(self, timeout_s: float = 0.0) -> AgentDescription:
@@ -134,7 +136,7 @@ class AgentClient:
     async def update_ttl(self, check_id: str, status: HealthStatus, output: str) -> None:
         """Updates a TTL check. Raises ``NotFound`` if the node has no such TTL check."""
         request = agent_pb2.UpdateTtlRequest(check_id=check_id, status=status_to_proto(status), output=output)
-        await answer_of(self._stub.UpdateTtl(request, timeout=self._limit_s))
+        await answer_of(self._stub.UpdateTtl(request, timeout=self._heartbeat_limit_s))
 
     async def set_maintenance(self, enable: bool, reason: str = "", service_id: str = "") -> None:
         """Sets the maintenance mode of the node, or of one service. Raises ``NotFound`` if the node has no such service."""

@@ -35,8 +35,9 @@ class AgentlessClient(ServerClient):
             del self.changes[id(change)]
         return getattr(await self._shown(response), kind)
 
-    async def send_heartbeat(self, request: agentless_pb2.SendHeartbeatRequest) -> Any:
-        return await self._shown(await self._call("SendHeartbeat", request))
+    async def send_heartbeat(self, request: agentless_pb2.SendHeartbeatRequest) -> agentless_pb2.SendHeartbeatResponse:
+        response: agentless_pb2.SendHeartbeatResponse = await self._shown(await self._call("SendHeartbeat", request))
+        return response
 
     async def report(self, request: agentless_pb2.ReportReplicaRequest) -> Any:
         return await self._call("ReportReplica", request)

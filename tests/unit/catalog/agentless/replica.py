@@ -9,6 +9,8 @@ from rostra.errors import NoLeader
 from rostra.v1.agentless_pb2 import SendHeartbeatRequest
 from rostra.v1.common_pb2 import ConnectedReplica
 
+RETRY_S = 0.25
+
 
 class Link(OneServer):
     def __init__(self, channel):
@@ -22,9 +24,12 @@ class Link(OneServer):
 
     async def ask(self, attempt, repeat):
         self.calls += 1
-        if self.is_broken:
-            await asyncio.sleep(self.hold_s)
-            raise NoLeader
+        waited_s = 0.0
+        while self.is_broken:
+            if waited_s >= self.hold_s:
+                raise NoLeader
+            await asyncio.sleep(RETRY_S)
+            waited_s += RETRY_S
         await self._travel()
         response = await super().ask(attempt, repeat)
         await self._travel()

@@ -1,22 +1,26 @@
 """Heartbeats in reports, and the clock that slows while a replica is behind."""
 
 import asyncio
-from unittest.mock import AsyncMock, patch
+import itertools
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.model.access import ServiceIdentity, SetAccess, Token
+from rostra.common.model.catalog import HealthStatus
 from rostra.common.model.virtual_nodes import MAX_CARRIED
 from rostra.common.role_clients import heartbeat_outbox
+from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Busy, NoLeader, NotFound, PermissionDenied
 from rostra.gateway.console.runners import of_agentless
 from rostra.gateway.console.verdicts import State
-from rostra.v1.agentless_pb2 import ReportReplicaRequest, ReportReplicaResponse
+from rostra.v1.agentless_pb2 import ReportReplicaRequest, ReportReplicaResponse, SendHeartbeatRequest
 from tests.support.virtual_time import in_virtual_time
 
+from ..guarded import settings, token
 from ..helpers import ID_1, ID_2
 from .leader import leading, ttl
 from .replica import Replica
@@ -50,7 +54,7 @@ async def test_a_backlog_travels_in_few_reports(monkeypatch):
 
 
 @in_virtual_time
-async def test_an_abandoned_heartbeat_counts_after_an_outage():
+async def test_an_abandoned_heartbeat_only_restarts_its_ttl():
     async with leading() as world:
         await register(world, "a", "b", "c", ttl_s=60)
         world.replica.link.is_broken = True
@@ -61,17 +65,70 @@ async def test_an_abandoned_heartbeat_counts_after_an_outage():
         await asyncio.sleep(50)
         world.replica.link.is_broken = False
         await asyncio.sleep(70)
-        assert world.statuses() == ["passing", "warning", "critical"]
+        assert world.statuses() == ["passing", "passing", "critical"]
 
 
 @in_virtual_time
-async def test_a_refused_write_is_repeated_without_its_client():
+async def test_a_refused_write_is_not_repeated():
     async with leading() as world:
         await register(world, "a")
         with patch.object(world.role.writes, "start", side_effect=Busy("too many writes")), pytest.raises(Busy):
             await world.beat("a", "CRITICAL")
         await asyncio.sleep(2)
-        assert world.statuses() == ["critical"]
+        assert world.statuses() == ["passing"]
+
+
+@pytest.mark.parametrize(("status", "expected"), [("CRITICAL", "critical"), ("WARNING", "passing")])
+@in_virtual_time
+async def test_a_late_call_from_a_replica_of_0_10_only_restarts_the_ttl(status, expected):
+    async with leading() as world:
+        await register(world, "a")
+        await asyncio.sleep(12)
+        update = {"check_id": "service:a", "status": f"HEALTH_STATUS_{status}"}
+        await world.replica.client.send_heartbeat(SendHeartbeatRequest(update_ttl=update, late_ms=11_000))
+        assert world.statuses() == ["passing"]
+        await asyncio.sleep(10)
+        assert world.statuses() == [expected]
+
+
+@in_virtual_time
+async def test_a_new_instance_passes_although_reports_take_longer_than_clients_wait():
+    async with leading() as world:
+        await register(world, "a", ttl_s=100)
+        await world.beat("a", "CRITICAL")
+        report = world.replica.client.report
+
+        async def report_slowly(request):
+            return await asyncio.sleep(12, await report(request))
+
+        world.replica.client.report = report_slowly
+        with pytest.raises(Busy, match="changes no status"):
+            await world.beat("a")
+        await world.beat("a")
+        assert world.statuses() == ["passing"]
+
+
+@in_virtual_time
+async def test_a_busy_replica_reports_more_often_only_for_a_sequential_sender():
+    async def send_from_250_addresses_a_second():
+        for number in itertools.count():
+            tasks.create_task(world.replica.beat("a", sender=f"fd00::{number}"))
+            await asyncio.sleep(1 / 250)
+
+    async with leading() as world, asyncio.TaskGroup() as tasks:
+        await register(world, "a", "b")
+        others = tasks.create_task(send_from_250_addresses_a_second())
+        await asyncio.sleep(0.5)
+        second, count = tasks.create_task(asyncio.sleep(1)), 0
+        while not second.done():
+            await world.replica.beat("b", sender="10.0.0.1")
+            count += 1
+        assert count >= 50
+        await asyncio.sleep(1.5)
+        world.replica.link.calls = 0
+        await asyncio.sleep(1)
+        assert world.replica.link.calls <= 25
+        others.cancel()
 
 
 @pytest.mark.parametrize(("late", "newer"), [("CRITICAL", "PASSING"), ("PASSING", "CRITICAL"), ("PASSING", None)])
@@ -80,12 +137,14 @@ async def test_a_late_heartbeat_overwrites_neither_a_newer_one_nor_an_expiry(lat
     async with leading() as world:
         partitioned = Replica(world.channel, "partitioned")
         await register(world, "a", ttl_s=100 if newer else 5)
+        await partitioned.beat("a")
         partitioned.link.is_broken = True
         with pytest.raises(NoLeader):
             await partitioned.beat("a", late)
         if newer:
             await world.beat("a", newer)
         await asyncio.sleep(30)
+        await world.elect()
         before = list(world.store.checks)
         partitioned.link.is_broken = False
         await asyncio.sleep(10)
@@ -105,7 +164,7 @@ async def test_a_reported_heartbeat_does_not_overtake_a_write(gap_s):
             return await send(request)
 
         world.replica.client.send_heartbeat = send_slowly
-        await abandon(world.beat("a", "WARNING"))
+        await abandon(asyncio.shield(world.beat("a", "WARNING")))  # an HTTP request continues
         await asyncio.sleep(gap_s)
         await world.beat("a")
         await asyncio.sleep(5)
@@ -141,7 +200,7 @@ async def test_an_odd_heartbeat_does_not_fail_its_report():
 @pytest.mark.parametrize("report", [AsyncMock(return_value=ReportReplicaResponse()), AsyncMock(side_effect=PermissionDenied("no"))])
 @in_virtual_time
 async def test_without_reports_heartbeats_are_a_limited_number_of_calls(monkeypatch, report):
-    monkeypatch.setattr(heartbeat_outbox, "MAX_SINGLE_CALLS", 2)
+    monkeypatch.setattr("rostra.common.role_clients.heartbeat_calls.MAX_SINGLE_CALLS", 2)
     monkeypatch.setattr(heartbeat_outbox, "MAX_CARRIED", 2)
     async with leading() as world:
         await register(world, *"abcde")
@@ -152,6 +211,19 @@ async def test_without_reports_heartbeats_are_a_limited_number_of_calls(monkeypa
         assert world.replica.link.calls == 2
         await heartbeats
         assert world.statuses() == ["warning"] * 5
+
+
+@in_virtual_time
+async def test_a_call_that_cannot_start_in_time_is_refused_and_one_in_flight_is_awaited():
+    async with leading() as world:
+        await register(world, "a", ttl_s=100)
+        world.replica.link.delay_s = 4.0
+        agent = AgentClient(Mock(), 10.0, is_replica=True)
+        agent._stub.UpdateTtl = lambda request, timeout: asyncio.wait_for(world.replica.beat("a", request.output), timeout)
+        updates = (agent.update_ttl("service:a", HealthStatus[each], each) for each in ("WARNING", "CRITICAL"))
+        assert list(map(type, await asyncio.gather(*updates, return_exceptions=True))) == [type(None), Busy]
+        await asyncio.sleep(20)
+        assert (world.statuses(), world.replica.reports.outbox._calls._pending) == (["warning"], {})
 
 
 @pytest.mark.parametrize(("fault", "expected_s"), [("none", 15), ("stopped", 15), ("killed", 30), ("slow for ever", 74)])
@@ -173,7 +245,7 @@ async def test_a_dead_instance_expires_by_the_bound(fault, expected_s):
 
 
 @in_virtual_time
-async def test_status_shows_a_late_replica_and_then_the_wave():
+async def test_status_warns_of_a_late_replica_and_only_counts_expiries():
     async with leading() as world:
         await register(world, *map(str, range(20)))
         assert (await verdict(world)).state is State.PASSING
@@ -182,9 +254,10 @@ async def test_status_shows_a_late_replica_and_then_the_wave():
         assert "Requests from replica are 5.0 s late" in (await verdict(world)).text
         world.replica.link.flows.set()
         await asyncio.sleep(20)
-        assert "20 TTL checks have expired" in (await verdict(world)).text
-        await asyncio.sleep(300)
         assert (await verdict(world)).state is State.PASSING
+        assert "TTL expiries in the last five minutes: 20." in (await verdict(world)).text
+        await asyncio.sleep(300)
+        assert "expiries" not in (await verdict(world)).text
 
 
 @in_virtual_time
@@ -211,6 +284,17 @@ async def test_each_heartbeat_needs_its_own_token_and_a_stranger_cannot_slow_the
             assert (response.ttl_ms, response.expects_pace) == ([0, 10_000, 0, 0], is_admitted)
         with acting_for("db"), pytest.raises(PermissionDenied):
             await world.beat("a")
+
+
+async def test_a_report_restarts_a_ttl_although_the_policy_is_too_large_to_read_in_one_turn(tmp_path):
+    async with leading(settings(tmp_path)) as world:
+        rules = 'service "web" { policy = "write" }'
+        with acting_for(await token(world, rules)):
+            await world.register("a", ttl())
+        update = {"update_ttl": {"check_id": "service:a", "status": "HEALTH_STATUS_PASSING"}}
+        heartbeat = {"token": await token(world, f"{rules} # {'x' * 5000}"), "request": update}
+        response = await world.replica.client.report(ReportReplicaRequest(replica={"name": "r"}, heartbeats=[heartbeat]))
+        assert response.ttl_ms == [10_000]
 
 
 @in_virtual_time
