@@ -65,7 +65,9 @@ class Delays:
         if self.replicas[side].link.is_broken:  # the load balancer avoids it
             side = 1 - side
         if now() < self.paused_until[side]:
-            await asyncio.sleep(self.paused_until[side] - now() + self.rng.random())
+            wait_s = self.paused_until[side] - now() + self.rng.random()
+            await asyncio.sleep(wait_s)
+            self.replicas[side].reports.outbox.note_wait(wait_s)  # as its HTTP port does
         return self.replicas[side]
 
     async def run_application(self, name, side):
