@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Self, TypeVar
-from weakref import WeakSet
+from weakref import WeakValueDictionary
 
 from rostra.client import forks
 from rostra.client.errors import BadAnswer
@@ -67,11 +67,12 @@ class Connection:
         self._reader = reader
         self._writer = writer
         self._is_kept = True
+        self.loop = asyncio.get_running_loop()
         self.idle_since = 0.0
         name = writer.get_extra_info("sockname")
         self.local_address: str = name[0].partition("%")[0] if isinstance(name, tuple) else ""
         """The IP address of this end; empty for a unix socket."""
-        _ALL.add(self)
+        _ALL[id(self)] = self
 
     @classmethod
     async def open(cls, settings: Settings, tls: Any) -> Self:
@@ -88,14 +89,14 @@ class Connection:
     def close(self) -> None:
         """At once: no answer is awaited, nor the end of TLS."""
         self._is_kept = False
-        _ALL.discard(self)
+        _ALL.pop(id(self), None)
         self._writer.transport.abort()
 
     def leave_to_parent(self) -> None:
         """Makes the connection unusable in a forked child, without any effect on the parent."""
         self._is_kept = False
         if not self._writer.is_closing() and (inherited := self._writer.get_extra_info("socket")) is not None:
-            forks.disconnect(inherited.fileno())
+            forks.disconnect(inherited.fileno(), self)
 
     async def exchange(self, method: str, target: str, headers: Mapping[str, str], body: bytes, answer_size_max: int) -> Answer:
         """Sends the request and returns its whole answer."""
@@ -156,12 +157,20 @@ class Connection:
             raise BadAnswer("a line of the answer is too long") from None
 
 
+def close_all(loop: asyncio.AbstractEventLoop) -> None:
+    """Closes the connections of an event loop that is about to end."""
+    for reference in _ALL.valuerefs():  # an atomic copy: other threads may open connections
+        if (connection := reference()) is not None and connection.loop is loop:
+            connection.close()
+
+
 def _leave_all_to_parent() -> None:
-    while _ALL:
-        _ALL.pop().leave_to_parent()
+    for connection in _ALL.values():
+        connection.leave_to_parent()
+    _ALL.clear()
 
 
-_ALL: Final[WeakSet[Connection]] = WeakSet()
+_ALL: Final[WeakValueDictionary[int, Connection]] = WeakValueDictionary()
 forks.in_child(_leave_all_to_parent)
 
 

@@ -40,7 +40,7 @@ class Copies(Generic[Name, Value]):
     def at_once(self, name: Name) -> Value | None:
         """The value, if there is one. May be called from any thread."""
         found = self._copies.get(name)
-        if found is None or not found.is_followed:
+        if found is None or not found.is_followed or not found.is_answered:
             return None
         found.used_at = time.monotonic()
         return found.value
@@ -49,7 +49,9 @@ class Copies(Generic[Name, Value]):
         """The value, once there is one, and whether it is old. ``strict`` raises ``Forbidden`` also if there is an old value."""
         found = self._copies.get(name)
         if found is None or not found.is_followed:
+            last_known = found.value if found else None
             found = self._copies[name] = self._begin(name)
+            found.value = last_known
             if len(self._copies) > COPIES_MAX:
                 self._copies.pop(min(self._copies, key=lambda other: self._copies[other].used_at)).task.cancel()
         found.used_at = time.monotonic()
@@ -95,8 +97,13 @@ class Copy(Generic[Value]):
         """False if its event loop has ended, and in a forked child."""
         return not self.task.done() and self._process == os.getpid()
 
+    @property
+    def is_answered(self) -> bool:
+        """False during the first read. Until then, ``value`` is only a fallback from the parent process or an earlier event loop."""
+        return self._is_answered.is_set()
+
     async def ready(self, timeout: float | None) -> Value:
-        """Returns at once if there is a value. Raises why there is none."""
+        """Returns the value, at once unless the first read is in progress. Raises why there is none."""
         if not self._is_answered.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout):
@@ -126,6 +133,11 @@ class Copy(Generic[Value]):
 
     async def _take_old(self) -> None:
         """Begins with a stale read if the servers do not answer. An empty one does not count: the agent may not have heard of the rest."""
+        if self.value is not None:
+            await asyncio.sleep(PATIENCE_S)
+            log.warning("%s: no response; going on with the last known ones", self._title)
+            self._is_answered.set()
+            return
         while self.value is None:
             await asyncio.sleep(PATIENCE_S)
             with suppress(ClientError):

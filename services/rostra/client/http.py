@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 from urllib.parse import quote, urlencode
 
+from rostra.client import forks
 from rostra.client.connection import Answer, Connection
 from rostra.client.errors import BadSetting, ClientError, Forbidden, NotFound, NotReachable, OutcomeUnknown, Refused
 from rostra.client.pool import Pool
@@ -86,6 +87,7 @@ class Http:
 
     async def close(self) -> None:
         """Closes all connections. Requests under way fail."""
+        forks.detect()
         self._is_closed = True
         if self._pool is not None and self._pool.loop is asyncio.get_running_loop():
             self._pool.close()
@@ -156,6 +158,7 @@ class Http:
         return None
 
     def _connections(self) -> Pool:
+        forks.detect()
         if self._is_closed:
             raise ClientError("the client is closed")
         if self._pool is None or self._pool.loop is not asyncio.get_running_loop():

@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
-import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
@@ -22,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
 from urllib.request import getproxies, proxy_bypass
 from weakref import WeakSet
 
-from rostra.client import portal, sync
+from rostra.client import forks, portal, sync
 from rostra.client.arguments import checked
 from rostra.client.calling import IDEMPOTENT, Call, Failure, Limits, service_in
 from rostra.client.client import Client
@@ -63,7 +62,7 @@ class _Base(Generic[Pool]):
         self._pools: dict[tuple[str, str], Pool] = {}
         self._owner: object = None
         self._calls: WeakSet[Call] = WeakSet()
-        self._lock = threading.Lock()
+        self._lock = forks.ThreadLock()
 
     def _call(self, request: httpx.Request) -> Call | None:
         """None if the request is not for a service."""
@@ -74,13 +73,13 @@ class _Base(Generic[Pool]):
             return None
         is_repeatable = request.method in IDEMPOTENT and isinstance(request.stream, httpx.ByteStream)
         call = Call(self._client()._chooser, *name, self._limits, is_repeatable=is_repeatable)
-        with self._lock:
+        with self._lock.of_this_process():
             self._calls.add(call)
         return call
 
     def _client(self) -> Client:
         """Makes the transport's own at the first request, when the environment says where the agent is."""
-        with self._lock:
+        with self._lock.of_this_process():
             try:
                 self._own = self._own or (None if self._given else Client())
             except ClientError as error:
@@ -100,7 +99,7 @@ class _Base(Generic[Pool]):
         return self._pool("", proxy if "://" in proxy else f"http://{proxy}")
 
     def _pool(self, server_name: str, proxy: str) -> Pool:
-        with self._lock:
+        with self._lock.of_this_process():
             self._forget_foreign_pools()
             if (server_name, proxy) not in self._pools:
                 self._pools[server_name, proxy] = self._kind(**self._options, **({"proxy": proxy} if proxy else {}))  # type: ignore[arg-type]
@@ -114,7 +113,7 @@ class _Base(Generic[Pool]):
 
     def _give_up_all(self) -> tuple[list[Pool], Client | None]:
         """Returns what is to be closed. Requests under way are not repeated; a later one begins anew."""
-        with self._lock:
+        with self._lock.of_this_process():
             self._forget_foreign_pools()
             for call in self._calls:
                 call.is_ended = True
@@ -149,9 +148,10 @@ class Transport(_Base[httpx.HTTPTransport], httpx.BaseTransport):
         if own is not None:
             portal.run(own.close())
 
+    @portal.in_use()  # a failover needs the list of instances
     def _send(self, call: Call, request: httpx.Request) -> httpx.Response:
         while True:
-            attempt = _Try(call, request, call.next_instance() or portal.run(_await_instance(call, request)))
+            attempt = _Try(call, request, call.next_instance() or _wait_for_instance(call, request))
             try:
                 sent = attempt.request()
                 response = self._pool_for_service(sent).handle_request(sent)
@@ -194,6 +194,13 @@ class AsyncTransport(_Base[httpx.AsyncHTTPTransport], httpx.AsyncBaseTransport):
             if not attempt.is_repeated_after(response):
                 return _Response(response, attempt, lambda: self._send(call, request))
             await response.aclose()
+
+
+def _wait_for_instance(call: Call, request: httpx.Request) -> Instance:
+    try:
+        return portal.run(_await_instance(call, request))
+    except portal.Forked as error:
+        raise httpx.ConnectError(str(error), request=request) from error
 
 
 async def _await_instance(call: Call, request: httpx.Request) -> Instance:

@@ -86,12 +86,14 @@ class Lock:
 
     async def lost(self) -> None:
         """Returns when the lock is lost or released."""
-        await self._is_over.wait()
+        if self._process in (0, os.getpid()):  # a forked child does not hold its parent's lock
+            await self._is_over.wait()
 
     async def __aenter__(self) -> Self:
         if self._holding or self._session:
             raise ClientError(f"{self.key}: this lock is in use: create another one")
-        self._is_over.clear()
+        if self._is_over.is_set():
+            self._is_over = asyncio.Event()  # the last one may belong to another event loop
         self._was_lost = False
         self._clock = asyncio.get_running_loop().time
         try:

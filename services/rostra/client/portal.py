@@ -1,77 +1,145 @@
 """Runs coroutines for code without an event loop: in one loop, in a thread of its own, for all synchronous clients of the process.
 
-A forked child has no such thread. It starts its own with its first call, and leaves the connections to its parent.
+A forked child starts its own loop with its first call. Where no thread may stay in the background, the loop ends with its last user.
 """
 
 from __future__ import annotations
 
 import asyncio
-import selectors
+import logging
+import os
 import sys
 import threading
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any, Final, TypeVar
 
-from rostra.client import forks, threads
+from rostra.client import connection, forks, threads
+from rostra.client.errors import OutcomeUnknown
 
 CLEANUP_S: Final = 10.0
 """For what an interrupted call has to undo, such as a lock that it was about to take."""
+FORK_CHECK_S: Final = 1.0
+"""How often a waiting caller checks whether it is now in a child. Greenlets survive a fork, and not every fork runs a hook."""
 
 Result = TypeVar("Result")
 
-_starting = threading.Lock()
-_loop: asyncio.AbstractEventLoop | None = None
-_selector: selectors.BaseSelector | None = None
+log = logging.getLogger("rostra.client")
+
+
+class Forked(OutcomeUnknown):
+    """Raised in a child for a call that was in progress at the fork."""
 
 
 def run(work: Coroutine[Any, Any, Result]) -> Result:
     """Awaits the work from any thread. If the caller is interrupted, as by Ctrl-C, the work is cancelled."""
-    ended = threading.Event()
+    with in_use():
+        return _portal.run(work)
 
-    async def whole() -> Result:
-        try:
-            return await work
-        finally:
-            ended.set()
 
-    future = asyncio.run_coroutine_threadsafe(whole(), _running_loop())
+def retain(user: object) -> None:
+    """Keeps the loop and its tasks running between calls, until ``release``."""
+    forks.detect()
+    _portal.users.add(user)
+
+
+def release(user: object) -> None:
+    """Undoes ``retain``, if this process has called it."""
+    forks.detect()
+    _portal.users.discard(user)
+    if not threads.may_stay_in_background():
+        _portal.stop_if_unused()
+
+
+@contextmanager
+def in_use() -> Iterator[None]:
+    """Retains the loop within a block."""
+    user = object()
+    retain(user)
     try:
+        yield
+    finally:
+        release(user)
+
+
+class _Portal:
+    """The event loop of one process, and its thread. Both start on demand."""
+
+    def __init__(self) -> None:
+        self.users: set[object] = set()
+        """The calls in progress, the held locks and the registrations."""
+        self._process = os.getpid()
+        self._lock = forks.ThreadLock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self.thread: threading.Thread | None = None
+
+    def run(self, work: Coroutine[Any, Any, Result]) -> Result:
+        ended = threading.Event()
+
+        async def whole() -> Result:
+            try:
+                return await work
+            finally:
+                ended.set()
+
+        future = asyncio.run_coroutine_threadsafe(whole(), self._running_loop())
+        try:
+            return self._result(future)
+        except BaseException:
+            if not future.done() and self._process == os.getpid():
+                future.cancel()
+                ended.wait(CLEANUP_S)
+            raise
+
+    def stop_if_unused(self) -> None:
+        """Leaves no task, connection or thread behind, unless the loop has a user."""
+        with self._lock.of_this_process():
+            if self.users or self._loop is None or self.thread is None:
+                return
+            self._loop.call_soon_threadsafe(self._loop.stop)
+            self._loop = None
+            self.thread.join(CLEANUP_S)
+
+    def _running_loop(self) -> asyncio.AbstractEventLoop:
+        with self._lock.of_this_process():
+            if self._loop is None:
+                self._loop = asyncio.new_event_loop() if sys.platform == "win32" else forks.new_loop()
+                self.thread = threads.start(partial(_run_until_stopped, self._loop), "rostra.client")
+            return self._loop
+
+    def _result(self, future: Future[Result]) -> Result:
+        while not future.done():
+            if self._process != os.getpid():
+                raise Forked("the process has forked during this call, which continues only in the parent")
+            with suppress(TimeoutError):
+                future.exception(FORK_CHECK_S)
         return future.result()
-    except BaseException:
-        if not future.done():
-            future.cancel()
-            ended.wait(CLEANUP_S)
-        raise
 
 
-def _running_loop() -> asyncio.AbstractEventLoop:
-    global _loop
-    with _starting:
-        if _loop is None:
-            _loop = _new_loop()
-            threads.start(_loop.run_forever, "rostra.client")
-        return _loop
+def _run_until_stopped(loop: asyncio.AbstractEventLoop) -> None:
+    loop.run_forever()
+    loop.run_until_complete(_clean_up(loop))
+    loop.close()
 
 
-def _new_loop() -> asyncio.AbstractEventLoop:
-    global _selector
-    if sys.platform == "win32":
-        return asyncio.new_event_loop()
-    _selector = selectors.DefaultSelector()
-    return asyncio.SelectorEventLoop(_selector)
+async def _clean_up(loop: asyncio.AbstractEventLoop) -> None:
+    """Ends the loop's work. Unlike ``asyncio.run``, leaves async generators open, so that a watch continues in the next loop."""
+    tasks = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+    connection.close_all(loop)
+    await loop.shutdown_default_executor()
 
 
-def _forget() -> None:
-    """In a forked child. The old loop is kept, because the collector would complain of its unfinished tasks."""
-    global _starting, _loop
-    _starting = threading.Lock()
-    if _loop is not None and _selector is not None:
-        _loop.stop()  # under gevent, its thread survives the fork, and would take the parent's wake-ups
-        for key in _selector.get_map().values():
-            forks.disconnect(key.fd)
-        _abandoned.append(_loop)
-    _loop = None
+def _replace_portal() -> None:
+    global _portal
+    if _portal.thread in threading.enumerate():  # Python's fork hooks would have removed it
+        log.warning("this process may hang: it was forked while the client was in use. Start uWSGI with --lazy-apps")
+    _portal = _Portal()
 
 
-_abandoned: list[asyncio.AbstractEventLoop] = []
-forks.in_child(_forget)
+_portal = _Portal()
+forks.in_child(_replace_portal)

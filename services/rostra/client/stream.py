@@ -106,6 +106,8 @@ class Registration:
         self._failure: ClientError | None = None
         """Why the program is not connected; None while it is."""
         self._task: asyncio.Task[None] | None = None
+        self._process = 0
+        """The process that has registered."""
 
     @property
     def node(self) -> str:
@@ -133,6 +135,8 @@ class Registration:
         servers = [Server(way) for way in self._ways]
         random.shuffle(servers)
         self._is_leaving = False
+        self._process = os.getpid()
+        self._news = asyncio.Event()  # the last one may belong to another event loop
         self._task = asyncio.get_running_loop().create_task(self._run(servers), name="rostra.client: registration")
         try:
             await self._change(self._wanted, None)
@@ -148,6 +152,8 @@ class Registration:
     async def _change(self, program: Program, timeout: float | None) -> None:
         if self._task is None:
             raise ClientError("the program is not registered now: use `async with`")
+        if self._process != os.getpid():
+            raise ClientError("the registration belongs to the parent process: register after the fork")
         from rostra.client.stream_calls import message_of
 
         message_of(program)  # a value of a wrong type must fail here, not in the task
@@ -163,7 +169,7 @@ class Registration:
 
     async def _leave(self) -> None:
         task, self._task = self._task, None
-        if task is None:
+        if task is None or self._process != os.getpid():
             return
         self._is_leaving = True
         self._news.set()

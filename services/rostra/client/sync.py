@@ -13,15 +13,18 @@ the async method, for people and type checkers alike. A generated module would s
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from contextlib import suppress
+from dataclasses import replace
 from functools import wraps
 from types import TracebackType
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
-from rostra.client import agent, catalog, client, health, keys, locks, sessions, stream
+from rostra.client import agent, catalog, client, health, keys, locks, portal, sessions, stream
 from rostra.client.arguments import checked
 from rostra.client.errors import ClientError
 from rostra.client.portal import run
-from rostra.client.values import Instance
+from rostra.client.values import Instance, KeyChange, ServiceChange
+from rostra.client.watching import difference
 
 Parameters = ParamSpec("Parameters")
 Result = TypeVar("Result")
@@ -50,7 +53,7 @@ class Blocking(Generic[Parameters, Result]):
 
 
 class Looping(Generic[Parameters, Result]):
-    """A method for a ``for`` loop over what an async one yields."""
+    """A method for a ``for`` loop over what an async one yields. A watch that was waiting at a fork restarts in the child."""
 
     def __init__(self, method: Callable[Concatenate[Any, Parameters], AsyncIterator[Result]]) -> None:
         self._method = method
@@ -62,10 +65,34 @@ class Looping(Generic[Parameters, Result]):
                 return await anext(values)
 
             values = self._method(instance._inner, *args, **options)
+            last: Result | None = None
+            is_restarted = False
             while True:
-                yield run(next_one())
+                try:
+                    value = run(next_one())
+                except portal.Forked:
+                    values = self._method(instance._inner, *args, **options)
+                    is_restarted = True
+                    continue
+                yield _relative_to(last, value) if is_restarted else value
+                last = value
+                is_restarted = False
 
         return looping
+
+
+def _relative_to(last: object, first: Any) -> Any:
+    """Corrects the first change of a restarted watch, which lists everything as added, and nothing as removed."""
+    if not isinstance(last, KeyChange | ServiceChange):
+        return first
+    added, updated, removed = difference(_by_identity(last), _by_identity(first))
+    return replace(first, added=added, updated=updated, removed=removed)
+
+
+def _by_identity(change: KeyChange | ServiceChange) -> dict[object, Any]:
+    if isinstance(change, KeyChange):
+        return {entry.key: entry for entry in change.entries}
+    return {instance.identity: instance for instance in change.instances}
 
 
 class Making(Generic[Parameters, Result]):
@@ -145,7 +172,10 @@ class Lock(Part[locks.Lock]):
     """Held within ``with``. A thread cannot be cancelled: look at ``is_held`` between the steps of the work. If the lock was lost, the end
     of the block raises ``LockLost``."""
 
-    lost = Blocking(locks.Lock.lost)
+    def lost(self) -> None:
+        """Returns when the lock is lost or released."""
+        with suppress(portal.Forked):
+            run(self._inner.lost())
 
     @property
     def fence(self) -> int:
@@ -158,7 +188,7 @@ class Lock(Part[locks.Lock]):
 
     def __enter__(self) -> Self:
         try:
-            run(self._inner.__aenter__())
+            _enter(self._inner)
         except ClientError:
             raise
         except BaseException as error:  # an interrupt may come just after the lock was taken
@@ -168,7 +198,7 @@ class Lock(Part[locks.Lock]):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        run(self._inner.__aexit__(kind, error, trace))
+        _exit(self._inner, kind, error, trace)
 
 
 class Election(Lock):
@@ -220,11 +250,25 @@ class Registration(Part[stream.Registration]):
         return self._inner.node
 
     def __enter__(self) -> Self:
-        run(self._inner.__aenter__())
+        _enter(self._inner)
         return self
 
     def __exit__(self, *_: object) -> None:
-        run(self._inner.__aexit__(None, None, None))
+        _exit(self._inner, None, None, None)
+
+
+def _enter(block: locks.Lock | stream.Registration) -> None:
+    """Enters a block whose tasks must run until ``_exit``."""
+    with portal.in_use():
+        run(block.__aenter__())
+        portal.retain(block)
+
+
+def _exit(block: locks.Lock | stream.Registration, *exception: Any) -> None:
+    try:
+        run(block.__aexit__(*exception))
+    finally:
+        portal.release(block)
 
 
 def _registering(make: Callable[Parameters, stream.Registration]) -> Callable[Parameters, Registration]:

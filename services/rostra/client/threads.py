@@ -7,6 +7,7 @@ hang on them."""
 from __future__ import annotations
 
 import asyncio
+import os
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -24,6 +25,18 @@ def start(run: Callable[[], object], name: str) -> threading.Thread:
     thread = threading.Thread(target=whole, name=name, daemon=True)
     thread.start()
     return thread
+
+
+def may_stay_in_background() -> bool:
+    """Whether a thread may outlive the calls that need it. Under uWSGI, that is true only in a worker with threads enabled.
+
+    uWSGI forks without resetting the GIL, so a worker hangs if a thread of the master held it or waited for it. With threads disabled, an
+    idle worker keeps the GIL, and no watch could keep its copy up to date."""
+    uwsgi = sys.modules.get("uwsgi")
+    if uwsgi is None or not hasattr(uwsgi, "masterpid"):
+        return True
+    forks_workers = uwsgi.worker_id() == 0 and uwsgi.masterpid() in (0, os.getpid())
+    return bool(uwsgi.has_threads) and not forks_workers
 
 
 def identity() -> int:

@@ -10,6 +10,7 @@ import httpx
 import pytest
 
 from tests.support.pressure import stretched
+from tests.support.process_groups import process_group
 
 pytestmark = [pytest.mark.process, pytest.mark.ci]
 
@@ -47,3 +48,34 @@ def test_gunicorn_with_preload(agent, kind, tmp_path):
                     assert httpx.get(f"http://127.0.0.1:{port.getsockname()[1]}", timeout=stretched(15), trust_env=False).text == "used"
             finally:
                 master.terminate()
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        "uwsgi_master_keeps_a_thread_only_while_it_holds_a_lock no-hooks",
+        "uwsgi_worker_without_threads_reads_current_values no-hooks",
+        "child_warns_if_python_has_missed_the_fork gevent no-hooks",
+        "watch_continues_with_what_has_changed gevent no-hooks",
+        "watch_continues_with_what_has_changed gevent",
+        "call_in_progress_ends_only_in_the_child gevent",
+        "lock_is_lost_only_in_the_child",
+        "lock_is_lost_only_in_the_child gevent",
+        "registration_stays_with_the_parent",
+        "child_does_not_keep_a_worker_registered gevent",
+        "transport_works_although_a_vanished_thread_was_using_it",
+        "first_calls_are_concurrent_after_a_late_patch",
+        "daemon_closes_all_descriptors",
+        "async_child_leaves_the_connections_of_its_parent no-hooks",
+        "child_has_the_last_known_settings_during_an_outage",
+    ],
+)
+def test_a_fork_at_a_difficult_moment(agent, case, capfd):
+    variables = {
+        "CONSUL_HTTP_ADDR": agent.http_address,
+        "CONSUL_GRPC_ADDR": f"127.0.0.1:{agent.ports.grpc}",
+        "GRPC_ENABLE_FORK_SUPPORT": "0",  # gRPC's fork handlers sometimes abort the child
+    }
+    with process_group([sys.executable, "-Wignore", HERE / "fork_cases.py", *case.split()], variables) as program:
+        assert program.wait(stretched(15)) == 0
+    assert "Traceback" not in capfd.readouterr().err

@@ -13,7 +13,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from typing import Final
 
-from rostra.client import PASSING, Service, threads
+from rostra.client import PASSING, Service, forks, threads
 from rostra.client.agent import Agent
 from rostra.client.errors import BadSetting, ClientError, NotReachable, Refused
 from rostra.client.http import Http
@@ -104,7 +104,7 @@ class Presence:
 
     def _run(self) -> None:
         try:
-            with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:  # not uvloop, which would block gevent
+            with asyncio.Runner(loop_factory=forks.new_loop) as runner:  # not uvloop, which would block gevent
                 runner.run(self._live())
         except BadSetting as error:
             log.error("this process is not registered: %s", error)
