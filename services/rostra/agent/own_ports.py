@@ -97,6 +97,6 @@ def _is_closed(port: Port) -> bool:
 def _has_network() -> bool | None:
     """Whether this process has an address that other machines could reach; None if that cannot be found out."""
     try:
-        return any(each.is_up and not is_local(each.address) for each in this_machine().addresses)
+        return any(each.is_up and not is_local(each.address) for each in this_machine(reads_masks=False).addresses)
     except OSError:
         return None

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from rostra.agent.config import Settings, load
+from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.agent.config.load import source_files
 from rostra.agent.config.values import ALL_ROLES
 from rostra.cli.image import configuration, data_directory, mounts
@@ -160,6 +161,16 @@ def test_interface_variables_yield_to_flags() -> None:
     assert start("agent -client 127.0.0.2", CONSUL_CLIENT_INTERFACE="lo").addresses.client == ("127.0.0.2",)
     with pytest.raises(RostraError, match=r"CONSUL_BIND_INTERFACE: no interface 'absent0'.*lo"):
         start("agent", CONSUL_BIND_INTERFACE="absent0")
+
+
+@pytest.mark.parametrize(("first", "second"), [("fe80::1", "fd00::9"), ("169.254.7.7", "10.1.2.3")])
+def test_interface_variables_prefer_a_routable_address(first: str, second: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    machine = Machine("h", (InterfaceAddress("eth0", first), InterfaceAddress("eth0", second), InterfaceAddress("eth1", "fe80::2")))
+    monkeypatch.setattr(configuration, "this_machine", lambda: machine)
+    addresses = start("agent", CONSUL_BIND_INTERFACE="eth0", CONSUL_CLIENT_INTERFACE="eth0").addresses
+    assert (addresses.bind, addresses.client) == (second, (second,))
+    with pytest.raises(RostraError, match=r"no interface 'eth1' has an address. Use one of: eth0$"):
+        start("agent", CONSUL_BIND_INTERFACE="eth1")
 
 
 @pytest.mark.parametrize(

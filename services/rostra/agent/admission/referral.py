@@ -99,7 +99,7 @@ class Referral(Part):
 
     async def _answer(self, request: Request, host: str) -> Answer:
         is_claim = isinstance(request, ShowAuthority) and request.needs_port
-        if is_claim and any(same_host(host, each.address) for each in this_machine().addresses):
+        if is_claim and any(same_host(host, each.address) for each in this_machine(reads_masks=False).addresses):
             self._is_port_needed = True
             self._wake.set()
         return Answer(error="the catalog of this server runs on another host", issuers=self._catalogs())

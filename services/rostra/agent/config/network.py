@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
 
-from rostra.agent.config.addresses.machine import Machine, is_unspecified
+from rostra.agent.config.addresses.machine import InterfaceAddress, Machine, is_unspecified
 from rostra.agent.config.addresses.templates import fill_in
 from rostra.agent.config.key import Key, Kind, Value
 from rostra.agent.config.keys import SETTINGS
@@ -35,6 +35,11 @@ _TAGGED = {
     "wan_ipv4": "advertise_addr_wan_ipv4",
     "wan_ipv6": "advertise_addr_wan_ipv6",
 }
+_CONFIRM = "confirm or change it with -advertise or -bind"
+_LISTED_MAX = 10
+"""The most addresses that a message lists."""
+_FIRST_ADDRESSES = 256
+"""Version 0.10 read only so many IPv4 addresses. A node that started because it missed the others must still start."""
 
 
 def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:
@@ -168,26 +173,49 @@ def _settle_advertised(merged: Merged, machine: Machine, diagnostics: Diagnostic
     for path in ("advertise_addr", "advertise_addr_wan"):
         if values[path] and is_unspecified(values[path]):
             diagnostics.problem(merged.origin(path), f"{path}: {values[path]} is not an address that other nodes can reach")
+    if (address := values["advertise_addr"]) and ip_address(address).is_link_local:
+        diagnostics.warn(merged.origin("advertise_addr"), f"the link-local address {address} is advertised: other nodes may not reach it")
 
 
 def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
     """Advertises the only private address, or else with the bind address ``::`` the only IPv6 address. If there are several or none, the
     operator must choose."""
-    private, kind = machine.private(), "private"
+    private, kind = _private_candidates(machine, diagnostics), "private"
     of_ipv6 = machine.ipv6() if ":" in merged.values["bind_addr"] else ()
     if of_ipv6 and len(private) != 1:
         private, kind = of_ipv6, "IPv6"
     elif of_ipv6 and private != of_ipv6:
         diagnostics.warn(merged.origin("bind_addr"), f"the private address {private[0].address} is advertised: set advertise_addr for "
                          f"another, such as {of_ipv6[0].address}")  # fmt: skip
+    if kind == "private":
+        private = _avoid_loopback(private, diagnostics)
     if len(private) == 1:
         merged.derive("advertise_addr", private[0].address, f"{kind} address of {private[0].interface}")
         return
     if private:
-        listed = ", ".join(f"{one.address} ({one.interface})" for one in private)
+        listed = ", ".join(f"{one.address} ({one.interface})" for one in private[:_LISTED_MAX])
+        if len(private) > _LISTED_MAX:
+            listed += f" and {len(private) - _LISTED_MAX} more"
         diagnostics.problem("-advertise", f"this machine has several {kind} addresses, {listed}: choose one with -advertise or -bind")
     else:
         diagnostics.problem("-advertise", "this machine has no private address: set the address to advertise with -advertise or -bind")
+
+
+def _private_candidates(machine: Machine, diagnostics: Diagnostics) -> tuple[InterfaceAddress, ...]:
+    """Returns the private addresses, or with a warning the only one among the ``_FIRST_ADDRESSES``."""
+    private = machine.private()
+    first = tuple(set(private).intersection(machine.addresses[:_FIRST_ADDRESSES]))
+    if len(private) > 1 and len(first) == 1 and ":" not in first[0].address:
+        diagnostics.warn("-advertise", f"{first[0].address} is advertised, the first of several private addresses: {_CONFIRM}")
+        return first
+    return private
+
+
+def _avoid_loopback(private: tuple[InterfaceAddress, ...], diagnostics: Diagnostics) -> tuple[InterfaceAddress, ...]:
+    """Drops the addresses of loopback interfaces, unless there is no other. Many machines may share such an address, as on WSL 2."""
+    if len(private) == 1 and private[0].is_on_loopback:
+        diagnostics.warn("-advertise", f"{private[0].address} is advertised, although it is on a loopback interface: {_CONFIRM}")
+    return tuple(one for one in private if not one.is_on_loopback) or private
 
 
 def _check_sockets(merged: Merged, diagnostics: Diagnostics) -> None:

@@ -191,7 +191,7 @@ def _own_address(settings: Settings, door: str) -> str:
     host, _, port = address.rpartition(":")
     if not address or address.startswith("unix:") or not is_unspecified(host.strip("[]")):
         return address
-    found = [each.address for each in this_machine().private()]
+    found = [each.address for each in this_machine(reads_masks=False).private()]
     if settings.addresses.advertise in found:
         found = [settings.addresses.advertise]
     return host_port(found[0], int(port)) if len(found) == 1 else address

@@ -10,7 +10,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
-from rostra.agent.config.addresses.machine import this_machine
+from rostra.agent.config.addresses.machine import first_usable, needs_zone, this_machine
 from rostra.agent.config.etcd import is_on_etcd
 from rostra.agent.config.key import LISTS, MAPS, VARIABLE_PREFIX
 from rostra.agent.config.load import read_sources, source_files
@@ -68,9 +68,9 @@ def _interface_flags(flags: Sequence[str], environ: Mapping[str, str]) -> list[s
             complain(f"rostra: {variable} is overridden by -{flag} or {own_variable}")
             continue
         addresses = this_machine().addresses
-        address = next((each.address for each in addresses if each.interface == name), None)
-        if address is None:
-            known = ", ".join(sorted({each.interface for each in addresses}))
+        address = first_usable(each.address for each in addresses if each.interface == name)
+        if not address:
+            known = ", ".join(sorted({each.interface for each in addresses if not needs_zone(each.address)}))
             raise RostraError(f"{variable}: no interface {name!r} has an address. Use one of: {known}")
         added.append(f"-{flag}={address}")
     return added

@@ -3,7 +3,7 @@
 
 Differences: the sort is stable, ``exclude`` with several networks leaves out all of them, the flag ``down`` selects interfaces that are
 down, and the name of an interface is first compared as a whole, then as a regular expression. RFC 5180 has the network of its erratum, and
-RFC 2765 includes the IPv4-translated addresses.
+RFC 2765 includes the IPv4-translated addresses. docs/reference/differences.md#addresses lists those that change a node's address.
 """
 
 from __future__ import annotations
@@ -23,8 +23,11 @@ from rostra.agent.config.addresses.machine import (
     IFF_POINTOPOINT,
     IFF_UP,
     Machine,
+    first_usable,
     is_local,
     is_private,
+    is_routable,
+    needs_zone,
 )
 
 
@@ -88,11 +91,13 @@ _RFCS: Final[Mapping[str, Sequence[str]]] = {
     "7335": ("192.0.0.0/29",),
 }  # fmt: skip
 """The special networks of each RFC."""
+_TEST_NETWORKS: Final = (*_RFCS["5737"], *_RFCS["2544"])
+"""All that Consul selects for RFC 5735. ``include`` returns them first, so that both choose the same address."""
 
 _FLAGS: Final[Mapping[str, Callable[[Candidate], bool]]] = {
     "broadcast": lambda one: bool(one.flags & IFF_BROADCAST),
     "down": lambda one: not one.flags & IFF_UP,
-    "forwardable": lambda one: not is_local(one.address),
+    "forwardable": lambda one: is_routable(one.address),
     "global unicast": lambda one: not is_local(one.address),
     "interface-local multicast": lambda one: one.address.startswith("ff01:"),
     "link-local multicast": lambda one: one.address.startswith(("ff02:", "224.0.0.")),
@@ -142,7 +147,10 @@ _ATTRIBUTES: Final[Mapping[str, Callable[[Candidate], object]]] = {
 def functions_of(machine: Machine) -> Mapping[str, Callable[..., object]]:
     """Returns the functions by name. A value from a pipe is the last argument. For invalid arguments they raise ``ValueError`` with the
     reason."""
-    names = list(dict.fromkeys(one.interface for one in machine.addresses))
+    names = dict.fromkeys(one.interface for one in machine.addresses)
+    positions = {name: position for position, name in enumerate(names)}
+    # Linux lists IPv6 addresses by a hash that changes at each boot. Routable ones keep that order, so that an upgrade moves no node.
+    ordered = sorted(machine.addresses, key=lambda one: (positions[one.interface], ":" in one.address and is_local(one.address)))
     everything = tuple(
         Candidate(
             ip_interface(one.address if one.prefix is None else f"{one.address}/{one.prefix}"),
@@ -150,10 +158,10 @@ def functions_of(machine: Machine) -> Mapping[str, Callable[..., object]]:
             one.flags,
             one.interface == machine.default_interface,
         )
-        for one in sorted(machine.addresses, key=lambda one: names.index(one.interface))
+        for one in ordered
     )
     private = tuple(one for one in everything if is_private(one.address))
-    public = tuple(one for one in everything if not is_private(one.address) and not is_local(one.address))
+    public = tuple(one for one in everything if not is_private(one.address) and is_routable(one.address))
 
     def preferred(candidates: Candidates) -> Candidates:
         return sort("default,type,size", include("flag", "up", candidates))
@@ -171,7 +179,7 @@ def functions_of(machine: Machine) -> Mapping[str, Callable[..., object]]:
         "GetPrivateIPs": lambda: join("address", " ", sort("type,size", private)),
         "GetPublicIP": lambda: attr("address", preferred(public)),
         "GetPublicIPs": lambda: join("address", " ", sort("type,size", public)),
-        "GetInterfaceIP": lambda name: attr("address", of_interface(name)),
+        "GetInterfaceIP": lambda name: first_usable(one.address for one in of_interface(name)),
         "GetInterfaceIPs": lambda name: join("address", " ", of_interface(name)),
         "attr": attr, "exclude": exclude, "include": include, "join": join, "limit": limit, "math": math, "offset": offset, "sort": sort,
         "unique": unique,
@@ -198,6 +206,8 @@ def sort(orders: str, candidates: Candidates) -> Candidates:
     found = list(candidates)
     for order in reversed(orders.split(",")):
         found.sort(key=_known(_ORDERS, order.strip().lstrip("+-"), "order"), reverse=order.strip().startswith("-"))
+        if order.strip().lower() in ("size", "+size"):  # fe80::/64 is on every interface, and larger than any IPv4 network
+            found.sort(key=lambda one: needs_zone(one.address))
     return tuple(found)
 
 
@@ -265,7 +275,7 @@ def _tests(selector: str, wanted: str) -> Sequence[Callable[[Candidate], bool]]:
         case "network":
             return [_in_networks([text]) for text in wanted.split("|")]
         case "rfc":
-            return [_in_networks(_known(_RFCS, number, "RFC")) for number in wanted.split("|")]
+            return [test for number in wanted.split("|") for test in _rfc_tests(number)]
         case "size":
             return [lambda one: str(one.ip.network.prefixlen) == wanted.removeprefix("/")]
         case "type":
@@ -274,6 +284,11 @@ def _tests(selector: str, wanted: str) -> Sequence[Callable[[Candidate], bool]]:
         case _:
             pass  # refused below
     raise ValueError(f'addresses are chosen by address, flag, name, network, port, rfc, size or type, not by "{selector}"')
+
+
+def _rfc_tests(number: str) -> Sequence[Callable[[Candidate], bool]]:
+    in_rfc = _in_networks(_known(_RFCS, number, "RFC"))
+    return [_in_networks(_TEST_NETWORKS), in_rfc] if number == "5735" else [in_rfc]
 
 
 def _in_networks(texts: Sequence[str]) -> Callable[[Candidate], bool]:

@@ -6,6 +6,8 @@ import array
 import fcntl
 import socket
 import struct
+from collections.abc import Iterable
+from functools import cache, partial
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 
@@ -19,7 +21,9 @@ SIOCGIFCONF, SIOCGIFFLAGS, SIOCGIFNETMASK = 0x8912, 0x8913, 0x891B  # netdevice(
 IFF_UP, IFF_BROADCAST, IFF_LOOPBACK, IFF_POINTOPOINT, IFF_MULTICAST = 0x1, 0x2, 0x8, 0x10, 0x1000
 _FLAGS = {"up": IFF_UP, "broadcast": IFF_BROADCAST, "loopback": IFF_LOOPBACK, "pointopoint": IFF_POINTOPOINT, "multicast": IFF_MULTICAST}
 _IFREQ = struct.Struct("16s2x2x4s16x")  # name, family, port, IPv4 address, rest of the union: 40 bytes on 64-bit Linux
-_IFCONF_BYTES = 256 * _IFREQ.size
+_PRIVATE = tuple(map(ip_network, PRIVATE_NETWORKS))
+_TRANSLATOR = ip_network("192.0.0.0/29")
+"""RFC 7335: IPv6-only hosts with 464XLAT all have the same addresses, for outgoing IPv4 connections."""
 
 
 class InterfaceAddress(Struct, frozen=True):
@@ -36,6 +40,10 @@ class InterfaceAddress(Struct, frozen=True):
     def is_up(self) -> bool:
         return bool(self.flags & IFF_UP)
 
+    @property
+    def is_on_loopback(self) -> bool:
+        return bool(self.flags & IFF_LOOPBACK)
+
 
 class Machine(Struct, frozen=True):
     """Host name and addresses of a machine, IPv4 before IPv6, in the kernel's order."""
@@ -47,9 +55,10 @@ class Machine(Struct, frozen=True):
 
     def private(self) -> tuple[InterfaceAddress, ...]:
         """Returns the private IPv4 addresses (RFC 1918, RFC 6598) of interfaces that are up; if there are none, the private IPv6 addresses
-        (RFC 4193)."""
-        found = tuple(one for one in self.addresses if one.is_up and is_private(one.address))
-        return tuple(one for one in found if ":" not in one.address) or found
+        (RFC 4193). Those on a loopback interface come last."""
+        found = [one for one in self.addresses if one.is_up and is_private(one.address)]
+        found.sort(key=lambda one: one.is_on_loopback)
+        return tuple(one for one in found if ":" not in one.address) or tuple(found)
 
     def ipv6(self) -> tuple[InterfaceAddress, ...]:
         """Returns the public IPv6 addresses of interfaces that are up; if there are none, the private ones."""
@@ -57,18 +66,42 @@ class Machine(Struct, frozen=True):
         return tuple(one for one in found if not is_private(one.address)) or found
 
 
-def this_machine() -> Machine:
-    """Returns the machine that runs this process."""
+def this_machine(*, reads_masks: bool = True) -> Machine:
+    """Returns the machine that runs this process. A running agent should skip the IPv4 network masks: the kernel searches the
+    interface for each, which takes 0.7 s for 10,000 addresses."""
     if IS_MACOS:
         return Machine(socket.gethostname(), _portable_addresses())
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
-        addresses = (*_ipv4_addresses(sock), *_ipv6_addresses(sock))
+        addresses = (*_ipv4_addresses(sock, reads_masks=reads_masks), *_ipv6_addresses(sock))
     return Machine(socket.gethostname(), addresses, _default_interface())
 
 
 def is_private(address: str) -> bool:
     """Whether an address is private."""
-    return any(ip_address(address) in ip_network(network) for network in PRIVATE_NETWORKS)
+    parsed = ip_address(address)
+    return any(parsed in network for network in _PRIVATE)
+
+
+def is_routable(address: str) -> bool:
+    """Whether a machine on another link could reach an address."""
+    return not is_local(address) and ip_address(address) not in _TRANSLATOR
+
+
+def needs_zone(address: str) -> bool:
+    """Whether an address is a link-local IPv6 address, which cannot be bound or dialed without the name of an interface."""
+    return ":" in address and ip_address(address).is_link_local
+
+
+def first_usable(addresses: Iterable[str]) -> str:
+    """Returns the address that stands for an interface, or an empty string if it has none yet.
+
+    An address such as 169.254.1.1 is the last resort. 127.0.0.1 keeps its place, because a listener on ``lo`` must not move to an address
+    that other machines can reach."""
+    usable = [address for address in addresses if not needs_zone(address)]
+    for address in usable:
+        if is_routable(address) or ip_address(address).is_loopback:
+            return address
+    return usable[0] if usable else ""
 
 
 def is_local(address: str) -> bool:
@@ -101,20 +134,33 @@ def _portable_addresses() -> tuple[InterfaceAddress, ...]:
     return tuple(sorted(found, key=lambda each: ":" in each.address))
 
 
-def _ipv4_addresses(sock: socket.socket) -> list[InterfaceAddress]:
+def _ipv4_addresses(sock: socket.socket, *, reads_masks: bool) -> list[InterfaceAddress]:
     """Reads the IPv4 addresses with SIOCGIFCONF."""
-    store = array.array("B", bytes(_IFCONF_BYTES))  # the kernel needs a memory address, which only an array provides
-    address, _ = store.buffer_info()
-    used: int = struct.unpack("iP", fcntl.ioctl(sock.fileno(), SIOCGIFCONF, struct.pack("iP", len(store), address)))[0]
+    records = _ipv4_records(sock)
+    flags_of = cache(partial(_flags, sock))
     found = []
-    for offset in range(0, used - used % _IFREQ.size, _IFREQ.size):
-        record = store[offset : offset + _IFREQ.size].tobytes()  # with the address, because an interface can have several
+    for offset in range(0, len(records), _IFREQ.size):
+        record = records[offset : offset + _IFREQ.size]  # with the address, because an interface can have several
         label, packed = _IFREQ.unpack(record)
-        mask = _IFREQ.unpack(_ask(sock, SIOCGIFNETMASK, record))[1]
         name = label.rstrip(b"\0").decode().partition(":")[0]
-        prefix = int.from_bytes(mask).bit_count()
-        found.append(InterfaceAddress(name, socket.inet_ntoa(packed), prefix, _flags(sock, name)))
+        prefix = None
+        if reads_masks:
+            mask = _IFREQ.unpack(_ask(sock, SIOCGIFNETMASK, record))[1]
+            prefix = int.from_bytes(mask).bit_count()
+        found.append(InterfaceAddress(name, socket.inet_ntoa(packed), prefix, flags_of(name)))
     return found
+
+
+def _ipv4_records(sock: socket.socket) -> bytes:
+    """Returns one ``_IFREQ`` for each address. The kernel truncates the list silently, so only a buffer with room left is complete."""
+    size = 256 * _IFREQ.size
+    while True:
+        store = array.array("B", bytes(size))  # the kernel needs a memory address, which only an array provides
+        address, _ = store.buffer_info()
+        used: int = struct.unpack("iP", fcntl.ioctl(sock.fileno(), SIOCGIFCONF, struct.pack("iP", size, address)))[0]
+        if used < size:
+            return store[: used - used % _IFREQ.size].tobytes()
+        size *= 2
 
 
 def _ipv6_addresses(sock: socket.socket) -> list[InterfaceAddress]:
