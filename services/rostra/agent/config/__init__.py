@@ -9,6 +9,7 @@
 ``values``        checks and converts one value
 ``raw_values``    values before the merge, with their origins, and all problems and warnings
 ``merged``        merges the values of all sources
+``repeated_ids``  rules for services and checks with the same ID
 ``replica``       rules for a process with ``-servers``
 ``admission``     rules for a node that has its identity from ``-init`` or ``-invite``
 ``layouts``       rules for processes on another host than gossip

@@ -26,6 +26,7 @@ from rostra.agent.config.merged import Merged, merge
 from rostra.agent.config.network import settle_addresses
 from rostra.agent.config.public_grpc import settle_public_grpc
 from rostra.agent.config.raw_values import Diagnostics
+from rostra.agent.config.repeated_ids import settle_repeated_ids
 from rostra.agent.config.replica import settle_replica, settle_replica_address
 from rostra.agent.config.roles import check_doors, settle_roles, settle_upstreams
 from rostra.agent.config.rules import (
@@ -189,7 +190,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     settle_access(merged, diagnostics)
     settle_credential_lifetime(merged, diagnostics)
     warn_of_plaintext(merged, diagnostics)
-    _check_ids(merged, diagnostics)
+    settle_repeated_ids(merged, diagnostics)
     multiplier = merged.values["performance.raft_multiplier"]
     heartbeat, election = (DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S) if is_dev else (HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S)
     return {
@@ -226,25 +227,6 @@ def _has_other_listener(merged: Merged, role: str) -> bool:
     names = ("dns", "dns_tls") if role == "dns" else ("http", "https", "grpc", "grpc_tls")
     has_port = any(f"ports.{name}" in merged.given and merged.values[f"ports.{name}"] > 0 for name in names)
     return has_port or any(each.startswith("unix:") for name in names for each in merged.values.get(f"addresses.{name}", ()))
-
-
-def _check_ids(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Reports duplicate IDs. Otherwise the later service or check would replace the earlier one, and a service could lose its check."""
-    seen: set[tuple[str, object]] = set()
-
-    def see(what: str, name: object, path: str) -> None:
-        if name and (what, name) in seen:
-            diagnostics.problem(merged.origins[path], f"the {what} ID {shown(name)} is defined twice")
-        seen.add((what, name))
-
-    for path in ("service", "services"):
-        for service in merged.values[path]:
-            see("service", service.get("id") or service.get("name"), path)
-            for check in service.get("checks", ()):
-                see("check", check.get("id"), path)
-    for path in ("check", "checks"):
-        for check in merged.values[path]:
-            see("check", check.get("id") or check.get("name"), path)
 
 
 def _nested(merged: Merged, extra: Mapping[str, Value]) -> dict[str, Any]:

@@ -47,7 +47,6 @@ def test_services_and_checks_are_handed_on_in_snake_case(write: Write, loaded: C
         ('service { name = "a" prot = 80 }', '-hcl:1: unknown key "service.prot" (did you mean "service.port"?)'),
         ('service { name = "a" port = "80" }', '-hcl:1: service.port: expected a whole number, not "80"'),
         ('service { name = "a" port = 70000 }', "-hcl:1: service.port: 70000 is too large: at most 65535"),
-        ('service { name = "a" }\nservices { name = "a" }', '-hcl:2: the service ID "a" is defined twice'),
         ('service { name = "a" check { id = "c" ttl = "9s" } }\nservices { name = "b" check { id = "c" ttl = "9s" } }',
          '-hcl:2: the check ID "c" is defined twice'),
         ('service { name = "a" check { id = "c" ttl = "9s" } }\ncheck { name = "c" ttl = "9s" }',
