@@ -62,6 +62,11 @@ class GatewayRole:
         return self._sockets.addresses
 
     @property
+    def is_listening(self) -> bool:
+        """Whether any address serves HTTP or HTTPS."""
+        return bool(self._sockets.addresses or self._sockets.secure_addresses)
+
+    @property
     def ready(self) -> bool:
         """Whether the sockets are open. Readiness does not depend on a leader, because stale reads need none."""
         return self._started

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 
-from rostra.common.environment import initial_environment, set_own_variable
+from rostra.common.environment import IMAGE_VARIABLE, initial_environment, set_own_variable
 from rostra.common.first_use import import_only, pin_version
 from rostra.common.system import disable_grpc_fork_handlers
 
@@ -160,7 +160,7 @@ class _Agent:
         self._announce(context)
         try:
             with exporting(f"rostra-{self._role}" if self._role else "rostra", context.identity.name):
-                code = await self._process.run(on_started=built.control.node.own.started.set)
+                code = await self._process.run(on_started=partial(_report_started, built))
             if code == EXIT_OK and built.sign_off is not None:
                 await built.sign_off()
             return code
@@ -300,6 +300,14 @@ class _Agent:
             await asyncio.wait([on_disk(_remove_pid_file, Path(path))], timeout=STOP_LIMIT_S)
         ignore_signals()
         log.info("stopped")
+
+
+def _report_started(built: Composition) -> None:
+    """Runs when all listeners are open. In the image, logs the line that Testcontainers waits for. As in Consul, that line does not wait
+    for a leader, because a test starts the next server only after it."""
+    built.control.node.own.started.set()
+    if IMAGE_VARIABLE in os.environ and built.gateway is not None and built.gateway.role.is_listening:
+        logs.log_unconditionally(log.name, "Consul agent running!", implementation="rostra")
 
 
 def _configure_logs(settings: Logs) -> None:

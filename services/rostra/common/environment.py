@@ -7,6 +7,8 @@ from typing import Final
 
 INTERNAL_PREFIX: Final = "_ROSTRA_"
 """Marks the variables that one process of rostra sets for another."""
+IMAGE_VARIABLE: Final = f"{INTERNAL_PREFIX}IMAGE"
+"""Set by the entry point of the container image. It is a variable so that it survives a restart of the process."""
 
 _originals: Final[dict[tuple[str, str], str | None]] = {}
 """The operator's value for each name and value that the agent has set; None if there was none."""

@@ -77,6 +77,7 @@ def compose(process: ProcessContext) -> Composition:
         control=control,
         consensus=consensus,
         views=views,
+        gateway=gateway,
         drain=partial(replica.readiness.drain, gateway.role.drain if gateway else None) if replica and replica.readiness else None,
         sign_off=node.renewal.role.sign_off if node.renewal else None,
     )
@@ -93,6 +94,7 @@ class Composition(Struct, frozen=True, kw_only=True):
     control: Control
     consensus: builders.consensus.Consensus | None
     views: builders.views.Views | None
+    gateway: builders.gateway.Gateway | None
     drain: Callable[[], Awaitable[None]] | None
     """Makes a replica unready, and waits until load balancers have noticed."""
     sign_off: Callable[[], Awaitable[None]] | None

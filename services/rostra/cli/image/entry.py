@@ -76,7 +76,9 @@ def _run_server(command: str, flags: Sequence[str]) -> int:
     from contextlib import ExitStack
 
     from rostra.agent.signals import hold_signals
+    from rostra.common.environment import IMAGE_VARIABLE
 
+    os.environ[IMAGE_VARIABLE] = "1"
     if os.environ.pop("CONSUL_ALLOW_PRIVILEGED_PORTS", None) is not None:
         _restart_with_low_ports()
     if command != "up":
