@@ -13,13 +13,17 @@ from google.protobuf.descriptor import FileDescriptor
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from rostra.common.rpc.intake import WINDOW_BYTES
-from rostra.standard import health_pb2, reflection_pb2
+from rostra.standard import health_pb2, reflection_pb2, status_pb2
 from rostra.standard.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
 _PACKAGES: Final = ("grpc.reflection.v1", "grpc.reflection.v1alpha")
 """They have the same messages. Many clients know only the second."""
 SERVICES: Final = tuple(f"{package}.ServerReflection" for package in _PACKAGES)
-_STANDARD: Final = {"grpc.health.v1": health_pb2.DESCRIPTOR, **dict.fromkeys(_PACKAGES, reflection_pb2.DESCRIPTOR)}
+_STANDARD: Final = {
+    "grpc.health.v1": health_pb2.DESCRIPTOR,
+    "google.rpc": status_pb2.DESCRIPTOR,
+    **dict.fromkeys(_PACKAGES, reflection_pb2.DESCRIPTOR),
+}
 """The files of ``rostra.standard``, by the package that clients know them in."""
 
 T = TypeVar("T")
@@ -109,7 +113,7 @@ def _find(look_up: Callable[[Any], T]) -> T | None:
 
 @cache
 def _standard_pool() -> descriptor_pool.DescriptorPool:
-    """Has the standard services under their true names. In the default pool these would collide with gRPC's own stubs."""
+    """Has the standard services and error details under their true names. In the default pool these would collide with gRPC's own stubs."""
     pool = descriptor_pool.DescriptorPool()
     for package, ours in _STANDARD.items():
         file = FileDescriptorProto.FromString(ours.serialized_pb)
@@ -117,7 +121,7 @@ def _standard_pool() -> descriptor_pool.DescriptorPool:
         messages = (each for outer in file.message_type for each in (outer, *outer.nested_type))
         for field in (field for message in messages for field in message.field if field.type_name):
             field.type_name = field.type_name.replace(ours.package, package)
-        for method in file.service[0].method:
+        for method in (method for service in file.service for method in service.method):
             method.input_type = method.input_type.replace(ours.package, package)
             method.output_type = method.output_type.replace(ours.package, package)
         pool.AddSerializedFile(file.SerializeToString())

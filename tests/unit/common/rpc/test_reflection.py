@@ -83,6 +83,15 @@ async def test_a_file_comes_first_and_with_all_that_it_imports(symbol: str) -> N
     assert sorted(file.name for file in found[1:]) == sorted({name for file in found for name in file.dependency}) != []
 
 
+@pytest.mark.parametrize(("name", "field"), [("BadRequest", "field_violations"), ("RetryInfo", "retry_delay"), ("ErrorInfo", "reason")])
+async def test_error_details_are_described_under_their_standard_names(name: str, field: str) -> None:
+    (file,) = await files(file_containing_symbol=f"google.rpc.{name}")
+    assert file.name == "google/rpc/status.proto"  # not Google's own file, which another test may have imported
+    pool = DescriptorPool()
+    pool.Add(file)
+    assert pool.FindMessageTypeByName(f"google.rpc.{name}").fields_by_number[1].name == field
+
+
 async def test_a_type_has_no_extensions() -> None:
     answer = (await ask(all_extension_numbers_of_type="rostra.v1.Node")).all_extension_numbers_response
     assert (answer.base_type_name, answer.extension_number) == ("rostra.v1.Node", [])
