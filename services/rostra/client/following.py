@@ -133,14 +133,11 @@ class Copy(Generic[Value]):
 
     async def _take_old(self) -> None:
         """Begins with a stale read if the servers do not answer. An empty one does not count: the agent may not have heard of the rest."""
-        if self.value is not None:
-            await asyncio.sleep(PATIENCE_S)
-            log.warning("%s: no response; going on with the last known ones", self._title)
-            self._is_answered.set()
-            return
-        while self.value is None:
+        while True:
             await asyncio.sleep(PATIENCE_S)
             with suppress(ClientError):
-                self.value = self._parse(await self.watcher.stale()) or None
+                self.value = self._parse(await self.watcher.stale()) or self.value
+            if self.value is not None:
+                break
         log.warning("%s: the servers do not answer; going on with what the agent knows, which may be old", self._title)
         self._is_answered.set()

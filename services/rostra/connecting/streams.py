@@ -60,7 +60,10 @@ async def _addresses(host: str) -> list[str]:
     try:
         ip_address(host)
     except ValueError:
-        return in_order(await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM))
+        try:
+            return in_order(await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM))
+        except RuntimeError:  # in an atexit handler, Python's thread pools have shut down
+            return in_order(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))
     return [host]
 
 

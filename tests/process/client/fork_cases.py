@@ -12,6 +12,7 @@ if "gevent" in sys.argv:
     monkey.patch_all()
 
 import asyncio
+import atexit
 import ctypes
 import gc
 import io
@@ -268,6 +269,12 @@ def child_has_the_last_known_settings_during_an_outage() -> None:
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
             loaded.result()
     in_child(child)
+
+
+def exit_handler_resolves_a_host_name() -> None:
+    by_name = Client(f"localhost:{os.environ['CONSUL_HTTP_ADDR'].rpartition(':')[2]}")
+    client.keys.get(KEY)
+    atexit.register(by_name.keys.get, KEY)
 
 
 if __name__ == "__main__":

@@ -68,6 +68,7 @@ def test_gunicorn_with_preload(agent, kind, tmp_path):
         "daemon_closes_all_descriptors",
         "async_child_leaves_the_connections_of_its_parent no-hooks",
         "child_has_the_last_known_settings_during_an_outage",
+        "exit_handler_resolves_a_host_name",
     ],
 )
 def test_a_fork_at_a_difficult_moment(agent, case, capfd):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from base64 import b64encode
 from collections import Counter
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -237,3 +238,12 @@ async def test_a_watch_stays_below_the_proxy_timeout(agent: SmallAgent, catalog:
     following.cancel()
     await asyncio.wait({following})
     assert agent.requests[-1].query["wait"] == "45s"
+
+
+async def test_a_stale_read_replaces_the_value_of_an_earlier_event_loop(monkeypatch):
+    monkeypatch.setattr(copies, "PATIENCE_S", 0.0)
+    leaderless = Mock(next=lambda _: asyncio.Future(), stale=AsyncMock(side_effect=["retired", "current", NotReachable("down")]))
+    known = copies.Copies(lambda name: copies.Copy(name, leaderless, str))
+    for expected in ("retired", "current", "current"):
+        value, _ = await asyncio.to_thread(asyncio.run, known.get("a", None))
+        assert value == expected
