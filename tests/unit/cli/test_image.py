@@ -169,7 +169,7 @@ def test_interface_variables_prefer_a_routable_address(first: str, second: str, 
     monkeypatch.setattr(configuration, "this_machine", lambda: machine)
     addresses = start("agent", CONSUL_BIND_INTERFACE="eth0", CONSUL_CLIENT_INTERFACE="eth0").addresses
     assert (addresses.bind, addresses.client) == (second, (second,))
-    with pytest.raises(RostraError, match=r"no interface 'eth1' has an address. Use one of: eth0$"):
+    with pytest.raises(RostraError, match=r"no interface 'eth1' has an address, other than fe80::. Use one of: eth0$"):
         start("agent", CONSUL_BIND_INTERFACE="eth1")
 
 

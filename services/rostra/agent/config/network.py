@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from ipaddress import ip_address, ip_network
 
-from rostra.agent.config.addresses.machine import InterfaceAddress, Machine, is_unspecified
+from msgspec.structs import replace
+
+from rostra.agent.config.addresses.machine import InterfaceAddress, Machine, is_routable, is_unspecified
 from rostra.agent.config.addresses.templates import fill_in
 from rostra.agent.config.key import Key, Kind, Value
 from rostra.agent.config.keys import SETTINGS
@@ -39,7 +42,7 @@ _CONFIRM = "confirm or change it with -advertise or -bind"
 _LISTED_MAX = 10
 """The most addresses that a message lists."""
 _FIRST_ADDRESSES = 256
-"""Version 0.10 read only so many IPv4 addresses. A node that started because it missed the others must still start."""
+"""Version 0.10 read only so many IPv4 addresses. A node that missed the others must keep its working address."""
 
 
 def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:
@@ -99,6 +102,9 @@ def _filled(key: Key, template: str, origin: str, machine: Machine, diagnostics:
     ``bind_addr`` it is a problem."""
     try:
         text, empty = fill_in(template, machine)
+        if key.kind is Kind.ADDRESS and (kept := _among_first_addresses(template, machine)) and kept != text:
+            diagnostics.warn(origin, f"{key.path}: {kept} is used, although the template also matches {text}: select one by its network")
+            text = kept
         if not text and key.path == "bind_addr":
             raise ValueError(f"{template.strip()}: this machine has no such address")
         for action in empty:
@@ -110,6 +116,22 @@ def _filled(key: Key, template: str, origin: str, machine: Machine, diagnostics:
         diagnostics.problem(origin, f"{key.path}: {error}")
         diagnostics.bad_paths.add(key.path)
         return key.default
+
+
+def _first_addresses(machine: Machine) -> Machine:
+    """Returns the machine without the IPv4 addresses after the ``_FIRST_ADDRESSES``."""
+    ipv6 = (one for one in machine.addresses[_FIRST_ADDRESSES:] if ":" in one.address)
+    return replace(machine, addresses=(*machine.addresses[:_FIRST_ADDRESSES], *ipv6))
+
+
+def _among_first_addresses(template: str, machine: Machine) -> str:
+    """Returns what the template selects from the ``_first_addresses`` if other nodes could reach that, or else an empty string."""
+    first = _first_addresses(machine)
+    with suppress(ValueError):
+        text = fill_in(template, first).text
+        if any(one.address == text and one.is_up and not one.is_on_loopback for one in first.addresses) and is_routable(text):
+            return text
+    return ""
 
 
 def _tagged(merged: Merged, diagnostics: Diagnostics) -> dict[str, str]:
@@ -174,7 +196,8 @@ def _settle_advertised(merged: Merged, machine: Machine, diagnostics: Diagnostic
         if values[path] and is_unspecified(values[path]):
             diagnostics.problem(merged.origin(path), f"{path}: {values[path]} is not an address that other nodes can reach")
     if (address := values["advertise_addr"]) and ip_address(address).is_link_local:
-        diagnostics.warn(merged.origin("advertise_addr"), f"the link-local address {address} is advertised: other nodes may not reach it")
+        origin = merged.origin(source or "bind_addr")
+        diagnostics.warn(origin, f"the link-local address {address} is advertised: other nodes may not reach it")
 
 
 def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
@@ -204,8 +227,8 @@ def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) 
 def _private_candidates(machine: Machine, diagnostics: Diagnostics) -> tuple[InterfaceAddress, ...]:
     """Returns the private addresses, or with a warning the only one among the ``_FIRST_ADDRESSES``."""
     private = machine.private()
-    first = tuple(set(private).intersection(machine.addresses[:_FIRST_ADDRESSES]))
-    if len(private) > 1 and len(first) == 1 and ":" not in first[0].address:
+    first = _first_addresses(machine).private()
+    if len(first) == 1 and first != private:
         diagnostics.warn("-advertise", f"{first[0].address} is advertised, the first of several private addresses: {_CONFIRM}")
         return first
     return private
@@ -215,7 +238,10 @@ def _avoid_loopback(private: tuple[InterfaceAddress, ...], diagnostics: Diagnost
     """Drops the addresses of loopback interfaces, unless there is no other. Many machines may share such an address, as on WSL 2."""
     if len(private) == 1 and private[0].is_on_loopback:
         diagnostics.warn("-advertise", f"{private[0].address} is advertised, although it is on a loopback interface: {_CONFIRM}")
-    return tuple(one for one in private if not one.is_on_loopback) or private
+    others = tuple(one for one in private if not one.is_on_loopback)
+    if len(others) == 1 and others != private:
+        diagnostics.warn("-advertise", f"{others[0].address} is advertised, and not {private[-1].address} on loopback: {_CONFIRM}")
+    return others or private
 
 
 def _check_sockets(merged: Merged, diagnostics: Diagnostics) -> None:

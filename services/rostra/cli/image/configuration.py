@@ -71,7 +71,7 @@ def _interface_flags(flags: Sequence[str], environ: Mapping[str, str]) -> list[s
         address = first_usable(each.address for each in addresses if each.interface == name)
         if not address:
             known = ", ".join(sorted({each.interface for each in addresses if not needs_zone(each.address)}))
-            raise RostraError(f"{variable}: no interface {name!r} has an address. Use one of: {known}")
+            raise RostraError(f"{variable}: no interface {name!r} has an address, other than fe80::. Use one of: {known}")
         added.append(f"-{flag}={address}")
     return added
 

@@ -7,7 +7,7 @@ from ipaddress import ip_interface
 import pytest
 
 from rostra.agent.config import Loaded, load
-from rostra.agent.config.addresses.machine import IFF_LOOPBACK, IFF_UP, InterfaceAddress, Machine
+from rostra.agent.config.addresses.machine import IFF_LOOPBACK, IFF_UP, InterfaceAddress, Machine, _fields
 from rostra.agent.config.addresses.templates import fill_in
 from rostra.errors import ConfigError
 
@@ -74,6 +74,7 @@ def test_advertising_a_link_local_address_warns() -> None:
 def test_a_private_address_on_loopback_yields_to_another() -> None:
     machine = host(lo=WSL_LOOPBACK, eth0="172.20.1.5/20")
     assert start(machine).settings.addresses.advertise == "172.20.1.5"
+    assert any("and not 10.255.255.254" in warning for warning in start(machine).warnings)
     assert load(["-servers=a"], {}, role="dns", machine=machine).settings.addresses.advertise == "172.20.1.5"
 
 
@@ -88,12 +89,19 @@ def test_a_node_that_binds_ipv6_keeps_its_address_beside_one_on_loopback() -> No
     assert start(host(lo=WSL_LOOPBACK, eth0="172.20.1.5/20 2a01::9/64"), "-bind=::").settings.addresses.advertise == "2a01::9"
 
 
-def test_a_second_private_address_behind_hundreds_only_warns() -> None:
-    result = start(host(eth0="10.1.2.3/24", down0=HUNDREDS, cni0="10.244.0.1/24"))
-    assert result.settings.addresses.advertise == "10.1.2.3"
-    assert any("the first of several" in warning for warning in result.warnings)
+@pytest.mark.parametrize("address", ["10.1.2.3", "fd00::9"])
+@pytest.mark.parametrize("flag", ["-node=a", "-bind={{ GetPrivateIP }}"])
+def test_a_second_private_address_behind_hundreds_only_warns(address: str, flag: str) -> None:
+    result = start(host(eth1=address, down0=HUNDREDS, cni0="10.244.0.1/16"), flag)
+    assert result.settings.addresses.advertise == address
+    assert any(f"{address} is" in warning for warning in result.warnings)
 
 
 def test_a_refusal_does_not_list_hundreds_of_addresses() -> None:
     with pytest.raises(ConfigError, match=r"10.96.0.9 \(eth0\) and 290 more: choose one"):
         start(host(eth0=HUNDREDS))
+
+
+def test_an_interface_name_may_be_any_text(tmp_path) -> None:
+    (tmp_path / "if_inet6").write_bytes("01 40 büro0\n".encode())
+    assert _fields(str(tmp_path / "if_inet6")) == [["01", "40", "büro0"]]

@@ -194,6 +194,6 @@ def _default_interface() -> str:
 
 def _fields(path: str) -> list[list[str]]:
     try:
-        return [line.split() for line in Path(path).read_text(encoding="ascii").splitlines()]
+        return [line.split() for line in Path(path).read_text(encoding="utf-8", errors="replace").splitlines()]
     except OSError:
         return []
