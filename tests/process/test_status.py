@@ -52,7 +52,7 @@ def test_it_names_the_process_that_is_killed(shared_six: Deployment, role: str) 
     try:
         wait_for(shared_six, "services", "critical", "gateway does not answer" if role == "gateway" else f"{role} is down")
         if role in ("catalog", "consensus"):
-            assert wait_for(shared_six, "servers", "critical", "")["servers"]["advice"].startswith(f"Start {role} ")
+            assert wait_for(shared_six, "servers", "critical", "")["servers"]["advice"].startswith(f"Restart {role} ")
     finally:
         shared_six.start(BACK_S)
 

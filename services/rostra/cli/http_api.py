@@ -263,7 +263,7 @@ class Api:
             if self._may_be_elsewhere and isinstance(error, ConnectionRefusedError):
                 roles = _roles_in(self._data_dir)
                 if not roles:
-                    hint = f". {GatewayElsewhere.ADVICE.removesuffix('.')}"
+                    hint = " (from another container of Compose: gateway:8500)"
                 elif "gateway" not in roles:
                     raise GatewayElsewhere(f"{failure}. {GatewayElsewhere.ADVICE}") from error
             raise Unavailable(f"{failure}; {_advice(error)}{hint}") from error

@@ -130,7 +130,7 @@ def with_own_outage(servers: Verdict, processes: Sequence[NodeProcess]) -> Verdi
     names = [each.name for each in _gone(processes) if missing.intersection(each.roles)]
     if not names or servers.state is State.PASSING or servers.text == FORBIDDEN:
         return servers
-    return Verdict(servers.state, servers.text, f"Start {', '.join(names)} on this node again. If that does not help: {servers.advice}")
+    return Verdict(servers.state, servers.text, f"Restart {', '.join(names)} on this node. If that does not help: {servers.advice}")
 
 
 def _with_role(reason: str) -> str:
@@ -148,6 +148,8 @@ def of_services(processes: Sequence[NodeProcess]) -> Verdict:
     if gone := _gone(processes):
         state = State.WARNING if all(served.issuperset(each.roles) for each in gone) else State.CRITICAL
         advice = f"Start {', '.join(each.name for each in gone)} again. The agent log shows why a process exited."
+        if any(each.state is ProcessState.DOWN for each in gone):
+            advice += " If it hangs, kill it first."
         if any(each.roles == ("local",) for each in gone):
             advice += f" {LOST_LOCAL}"
         problems.append(Verdict(state, _states(gone), advice))

@@ -304,7 +304,7 @@ def test_no_problem_hides_another(verdict, problems):
 @pytest.mark.parametrize(
     ("processes", "advice"),
     [
-        ([process("catalog", "down"), process("dns", "down")], "Start catalog on this node again. If that does not help: Check."),
+        ([process("catalog", "down"), process("dns", "down")], "Restart catalog on this node. If that does not help: Check."),
         ([process("catalog", "down"), process("catalog-2"), process("dns", "down")], "Check."),
     ],
 )
