@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import random
 from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
@@ -214,16 +215,43 @@ async def test_without_reports_heartbeats_are_a_limited_number_of_calls(monkeypa
 
 
 @in_virtual_time
-async def test_a_call_that_cannot_start_in_time_is_refused_and_one_in_flight_is_awaited():
+async def test_a_call_that_cannot_start_in_time_is_refused_and_one_in_flight_is_awaited(monkeypatch):
+    monkeypatch.setattr("rostra.common.role_clients.heartbeat_calls.MAX_SINGLE_CALLS", 1)
     async with leading() as world:
-        await register(world, "a", ttl_s=100)
+        await register(world, "a", "b", ttl_s=100)
         world.replica.link.delay_s = 4.0
         agent = AgentClient(Mock(), 10.0, is_replica=True)
-        agent._stub.UpdateTtl = lambda request, timeout: asyncio.wait_for(world.replica.beat("a", request.output), timeout)
-        updates = (agent.update_ttl("service:a", HealthStatus[each], each) for each in ("WARNING", "CRITICAL"))
+        agent._stub.UpdateTtl = lambda request, timeout: asyncio.wait_for(world.replica.beat(request.check_id, "WARNING"), timeout)
+        updates = (agent.update_ttl(each, HealthStatus.WARNING, "") for each in "ab")
         assert list(map(type, await asyncio.gather(*updates, return_exceptions=True))) == [type(None), Busy]
         await asyncio.sleep(20)
-        assert (world.statuses(), world.replica.reports.outbox._calls._pending) == (["warning"], {})
+        assert (world.statuses(), world.replica.reports.outbox._calls._pending) == (["warning", "passing"], {})
+
+
+@in_virtual_time
+async def test_a_superseded_failure_ends_no_session():
+    async with leading() as world:
+        await register(world, "a")
+        await world.call("create_session", session={"checks": ["service:a"]})
+        await asyncio.sleep(1)
+        await asyncio.gather(world.beat("a", "CRITICAL"), world.beat("a", "WARNING"))
+        assert (world.statuses(), len(world.store.sessions)) == (["warning"], 1)
+
+
+@pytest.mark.parametrize("seed", range(3))
+@in_virtual_time
+async def test_the_last_of_many_overlapping_heartbeats_wins_although_some_are_cancelled(seed):
+    rng = random.Random(seed)
+    async with leading() as world:
+        await register(world, "a")
+        world.replica.link.delay_s = 1.0
+        async with asyncio.TaskGroup() as tasks:
+            for _ in range(30):
+                heartbeat = tasks.create_task(world.beat("a", rng.choice(("PASSING", "WARNING"))))
+                asyncio.get_running_loop().call_later(rng.uniform(0, 12), heartbeat.cancel)
+                await asyncio.sleep(0.3)
+            await world.beat("a", "CRITICAL")
+        assert world.statuses() == ["critical"]
 
 
 @pytest.mark.parametrize(("fault", "expected_s"), [("none", 15), ("stopped", 15), ("killed", 30), ("slow for ever", 74)])
