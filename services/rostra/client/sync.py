@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import suppress
 from dataclasses import replace
-from functools import wraps
+from functools import update_wrapper, wraps
 from types import TracebackType
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
@@ -173,9 +173,10 @@ class Lock(Part[locks.Lock]):
     of the block raises ``LockLost``."""
 
     def lost(self) -> None:
-        """Returns when the lock is lost or released."""
         with suppress(portal.Forked):
             run(self._inner.lost())
+
+    update_wrapper(lost, locks.Lock.lost)  # as ``Blocking`` does, for introspection
 
     @property
     def fence(self) -> int:
