@@ -58,7 +58,7 @@ def of_backups(servers: Sequence[Member], now_s: float, present: RecoveryMark | 
 
 
 def _of_content(living: Sequence[Member], reports: Mapping[str, BackupReport], present: RecoveryMark | None) -> Verdict | None:
-    """None if the newest backups have the present members and secrets."""
+    """Returns the problem if the newest backups may lack the current members and secrets."""
     if present is None:
         text = "No server has confirmed that it has the present members and secrets."
         return Verdict(State.UNKNOWN, text, "Try again when the servers have a leader, and all have version 0.5.")
@@ -72,7 +72,7 @@ def _of_content(living: Sequence[Member], reports: Mapping[str, BackupReport], p
 
 
 def _of_keys(living: Sequence[Member], present: RecoveryMark) -> Verdict | None:
-    """None if all servers encrypt their backups to one key."""
+    """Returns a warning if the servers encrypt their backups to different keys."""
     by_key: dict[str, list[str]] = {}
     for server in living:
         if not saves_only_by_clock(server.tags):
