@@ -3,6 +3,7 @@
 In the order of the data, from the catalog to a reader, and back for writes:
 
 ``failover``          which server of ``upstreams`` is used, and when it is left; ``preference`` is the one that it likes best
+``home_failover``     the same for a server's separate services, which prefer their ``home``, the server's own catalog
 ``failover_driver``   opens and closes the streams that it wants; all other calls follow its ``connection``
 ``activity``          whether requests use the hub, or it is idle
 ``watch_driver``      the asyncio shell of the Watch stream

@@ -12,7 +12,7 @@ from __future__ import annotations
 import enum
 import math
 import random
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
@@ -137,8 +137,7 @@ class Failover:
         """Takes a report of ``server``. Returns whether it is news for ``step``."""
         before = (self._behind_at, self._report.leader_address)
         self._report = report
-        grace_s = max(0.0, self._limits.election_s - report.last_contact_ms / 1000)
-        grace_s = grace_s if report.known_leader else min(grace_s, 2 * self._limits.timeout_s)
+        grace_s = min(self._grace_s(report), max(0.0, self._limits.election_s - report.last_contact_ms / 1000))
         if report.is_sound:
             self._behind_at = None
         elif self._behind_at is None or now + grace_s < self._behind_at:
@@ -191,6 +190,26 @@ class Failover:
     def _timeout_s(self, demand: Demand) -> float:
         return self._limits.timeout_s * (1 if demand.is_urgent else 2)
 
+    def _silence_s(self, demand: Demand) -> float:
+        """Returns how long a report may be overdue."""
+        return self._timeout_s(demand) * self._backoff
+
+    def _grace_s(self, report: Contact) -> float:
+        """Returns how long the server may go on reporting this fault."""
+        return self._limits.election_s if report.known_leader else 2 * self._limits.timeout_s
+
+    def _beside_s(self, demand: Demand) -> float:
+        """Returns how long an attempt may be pending before another one begins."""
+        return self._timeout_s(demand) * self._backoff if demand.is_urgent else self._limits.idle_report_s
+
+    def _rank(self, address: str) -> bytes:
+        return self._preference.rank(address)
+
+    def _wanted(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
+        """Returns the target of a move by choice; empty if none is due."""
+        wanted = self._preference.wanted(now, addresses, self._report.leader_address, population)
+        return wanted if demand.may_choose else ""
+
     def _interval_s(self) -> float:
         return max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
 
@@ -208,7 +227,7 @@ class Failover:
     def _doubt(self, now: float, demand: Demand) -> tuple[float, Reason]:
         """When the server is in doubt, unless it recovers before, and why. A server that was behind or late first may be silent by now."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
-        silent_at += self._timeout_s(demand) * self._backoff + self._spread_s(demand)
+        silent_at += self._silence_s(demand) + self._spread_s(demand)
         behind_at = math.inf if self._behind_at is None else self._behind_at + self._spread_s(demand)
         late_at = max(demand.oldest_at, self.moved_at) + self._limits.election_s
         first = min((silent_at, Reason.SILENT), (behind_at, Reason.BEHIND), (late_at, Reason.LATE))
@@ -236,8 +255,8 @@ class Failover:
         if now > self._doubted_at + MAX_BACKOFF * self._longest_s:
             self._backoff = 1
         if (attempt := self.attempts.get(self._chosen)) is None:
-            self._chosen = self._preference.wanted(now, addresses, self._report.leader_address, population)
-            if demand.may_choose and self._chosen not in ("", self.server):
+            self._chosen = self._wanted(now, addresses, population, demand)
+            if self._chosen not in ("", self.server):
                 self.attempts[self._chosen] = Attempt(now)
         elif attempt.is_fresh:
             self.reason = Reason.CHOICE
@@ -256,7 +275,7 @@ class Failover:
             return next_at
         self._used_at = {address: self._used_at.get(address, -math.inf) for address in addresses}
         if untried := set(addresses) - {self.server, *self.attempts, *self._tried}:
-            address = min(untried, key=lambda each: (self._used_at[each], self._preference.rank(each)))
+            address = min(untried, key=lambda each: (self._used_at[each], self._rank(each)))
             self.attempts[address], self._used_at[address] = Attempt(now), now
             return self._next_attempt_at(demand)
         has_news = bool(self._tried or self.attempts.keys() - self._pending())
@@ -266,8 +285,7 @@ class Failover:
     def _next_attempt_at(self, demand: Demand) -> float:
         """After a failure, after a round in which no server was fresh, and beside an attempt that has no answer yet."""
         timeout_s, spread_s = self._timeout_s(demand) * self._backoff, self._spread_s(demand)
-        beside_s = timeout_s if demand.is_urgent else self._limits.idle_report_s
-        beside = (self.attempts[address].began_at + beside_s for address in self._pending())
+        beside = (self.attempts[address].began_at + self._beside_s(demand) for address in self._pending())
         return max(self._pause_until + 2 * spread_s, self._round_ended_at + timeout_s + spread_s, *beside)
 
     def _pending(self) -> list[str]:
@@ -276,9 +294,7 @@ class Failover:
     def _end_round(self, now: float) -> None:
         """No server is fresh. One that lags is better than none, or than one that lags more."""
         answers = {address: each.applied_index for address, each in self.attempts.items() if each.applied_index is not None}
-        best = max(answers, key=answers.__getitem__, default="")
-        is_speaking = self.server and self.reason is not Reason.SILENT
-        if best and (not is_speaking or (self.reason is Reason.BEHIND and answers[best] > self._report.applied_index)):
+        if best := self._least_behind(answers):
             self._move(best, now)
         self.attempts = {address: each for address, each in self.attempts.items() if address not in answers}
         self._tried.clear()
@@ -287,6 +303,13 @@ class Failover:
         if answers:
             self._round_ended_at = now
             self._back_off()
+
+    def _least_behind(self, answers: Mapping[str, int]) -> str:
+        """Returns the server to move to, by the applied indexes; empty to stay."""
+        best = max(answers, key=answers.__getitem__, default="")
+        if not (best and self.server) or self.reason is Reason.SILENT:
+            return best
+        return best if self.reason is Reason.BEHIND and answers[best] > self._report.applied_index else ""
 
     def _move(self, address: str, now: float) -> None:
         if self.server and self.reason is not Reason.CHOICE:

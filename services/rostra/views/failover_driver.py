@@ -18,6 +18,8 @@ from rostra.views import metrics
 from rostra.views.causes import Causes
 from rostra.views.connection import WHY, Connection
 from rostra.views.failover import Demand, Failover, Reason
+from rostra.views.home import Home
+from rostra.views.home_failover import HomeFailover
 from rostra.views.limits import HubLimits
 from rostra.views.upstreams import Upstream, Upstreams
 
@@ -56,8 +58,9 @@ async def receive_report(stream: WatchStream) -> Contact:
 class FailoverDriver:
     """``connection`` is None while no server can be counted on, which has been so since ``lost_at`` (None: there never was one)."""
 
-    def __init__(self, upstreams: Upstreams, watcher: Watcher, limits: HubLimits, rng: random.Random) -> None:
-        self.failover = Failover(limits, rng)
+    def __init__(self, upstreams: Upstreams, watcher: Watcher, limits: HubLimits, rng: random.Random, home: Home | None = None) -> None:
+        self.failover = Failover(limits, rng) if home is None else HomeFailover(limits, rng, home.upstream.address)
+        self._home = home
         self.causes = Causes()
         self.connection: Connection | None = None
         self.lost_at: float | None = None
@@ -162,6 +165,8 @@ class FailoverDriver:
                 if report.hindrance or not report.known_leader:
                     self.causes.note(address, NotServed(report.hindrance) if report.hindrance else NoLeader())
                 self.failover.answered(address, report)
+                if self._home is not None and upstream is self._home.upstream:
+                    self._home.has_answered = True
                 self.wake()
                 await chosen.wait()
                 async with self._one_at_a_time:
@@ -183,6 +188,8 @@ class FailoverDriver:
     async def _serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
         log.info("catalog found", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})
         self._served = (upstream, stream)
+        if self._home is not None:
+            self._home.use(upstream, self.failover.reason)
         self._connect(self._served, Reason.ENDED)
         reason = Reason.ENDED
         try:

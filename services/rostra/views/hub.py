@@ -46,6 +46,7 @@ from rostra.common.model.lag import Lag
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Entry, Topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, prepare_write
+from rostra.common.role_clients.messages import IDLE_REPORT_S
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.timeouts import timeout_in_steps
@@ -57,6 +58,7 @@ from rostra.views.agreement import Agreement
 from rostra.views.barriers import Barrier
 from rostra.views.callers import Callers, DownPolicy
 from rostra.views.connection import Connection
+from rostra.views.home import Home
 from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
 from rostra.views.node_names import NodeNames
@@ -97,7 +99,8 @@ class Hub:
     ``callers`` knows who may see which topics.
     Without ``down_policy``, this process has no ``acl`` block. ``report_only``: it has one, but fits a catalog without.
     ``expects_tokens``: access control counts as on until a catalog says otherwise. ``translate`` changes each entry before a view gets
-    it. With the ``hint`` of consensus, barriers are reused while its read index stands still."""
+    it. With the ``hint`` of consensus, barriers are reused while its read index stands still. ``home`` is the upstream to use whenever
+    it works."""
 
     def __init__(
         self,
@@ -116,6 +119,7 @@ class Hub:
         rng: random.Random | None = None,
         translate: Callable[[Entry], Entry] | None = None,
         hint: HintReader | None = None,
+        home: Upstream | None = None,
     ) -> None:
         access = AccessMode.of(enabled=down_policy is not None, report_only=report_only)
 
@@ -125,12 +129,15 @@ class Hub:
         self.hold_s = hold_s
         if down_policy is DownPolicy.DENY:  # rights must end as soon as the server is lost
             limits = replace(limits, idle_after_s=math.inf)
+        self.home = None if home is None else Home(home)
+        if home is not None:  # in a large cluster, rarer reports would hide a hung catalog for more than 10 s
+            limits = replace(limits, idle_report_s=IDLE_REPORT_S)
         self._limits = limits
         self._near = near
         self._near_topics = near_topics
         self.population = upstreams.population
         rng = rng or random.Random()
-        self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng, hint=hint)
+        self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng, hint=hint, home=self.home)
         self._write_driver = WriteDriver(connect, self._watch_driver, rng)
         self._subscriptions = self._watch_driver.subscriptions
         self._failover_driver = self._watch_driver.driver
@@ -187,6 +194,16 @@ class Hub:
     def ready(self) -> bool:
         """Whether a catalog has answered."""
         return self._watch_driver.ready
+
+    @property
+    def is_wired(self) -> bool:
+        """Whether a configured or discovered catalog has answered. A fallback does not count, because it would hide a wrong address."""
+        return self.ready and (self.home is None or self.home.has_answered)
+
+    @property
+    def is_away(self) -> bool:
+        """Whether the hub has fallen back from its server's own catalog to another server."""
+        return self.home is not None and self.home.is_away
 
     @property
     def has_old_server(self) -> bool:

@@ -117,6 +117,8 @@ class Servers(ServerChoice):
     async def _ask_each(self, attempt: Attempt[T]) -> T:
         """The catalog of the views comes first."""
         catalogs = sorted(self._catalogs.candidates(), key=lambda each: each.address != self._views.upstream)
+        if self._views.home is not None:  # a firewall may block the others
+            catalogs = [self._views.home.in_use.upstream]
         try:
             return await ask_in_turn(catalogs, lambda each: attempt(each.channel, self.hold_s), NoServers(self._catalogs.sought()))
         except Unavailable as error:

@@ -50,6 +50,7 @@ from rostra.views.applied_index import AppliedIndex
 from rostra.views.barriers import Barrier, Barriers
 from rostra.views.failover import Demand
 from rostra.views.failover_driver import FailoverDriver, receive_report
+from rostra.views.home import Home
 from rostra.views.limits import HubLimits
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
@@ -73,6 +74,7 @@ class WatchDriver:
         limits: HubLimits,
         rng: random.Random,
         hint: HintReader | None,
+        home: Home | None,
     ) -> None:
         self._connect = connect
         self._hold_s = hold_s
@@ -94,7 +96,7 @@ class WatchDriver:
         """Until when the last confirmation of a server counts that the views are up to date. Infinite before ``run``."""
         self._stream: WatchStream | None = None
         self._tallies = {each: metrics.BarrierTally(each.name.lower()) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
-        self.driver = FailoverDriver(upstreams, self, limits, rng)
+        self.driver = FailoverDriver(upstreams, self, limits, rng, home)
         self._failover = self.driver.failover
         self.activity = Activity(limits.idle_after_s, self._activity_changed)
         self.writes: Writes[Any, Any] = Writes(limits.max_pending_writes)

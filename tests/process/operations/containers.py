@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -98,6 +99,14 @@ class Container:
 
     def connect(self, *, is_connected):
         ip("link", "set", self.name, *(("master", "hub") if is_connected else ("nomaster",)))
+
+    @contextmanager
+    def frozen(self):
+        self.process.send(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.process.send(signal.SIGCONT)
 
     def copy_volume(self, *, stays_frozen=False):
         """Returns a snapshot, as a storage system takes it."""

@@ -61,9 +61,9 @@ class Server:
         self[role].remove()
         self.use(self.create(role, volume or self[role].volume, **options))
 
-    def ask(self, path, method="GET", body=None, timeout=10):
+    def ask(self, path, method="GET", body=None, timeout=10, token=""):
         url = f"http://{self.http_address}/v1/{path}"
-        return httpx.request(method, url, json=body, headers={"X-Consul-Token": self.token}, timeout=timeout, **PLAIN)
+        return httpx.request(method, url, json=body, headers={"X-Consul-Token": token or self.token}, timeout=timeout, **PLAIN)
 
     def run(self, *words):
         environment = {"CONSUL_HTTP_ADDR": self.http_address, "CONSUL_HTTP_TOKEN": self.token}

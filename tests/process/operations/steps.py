@@ -25,11 +25,13 @@ class Operations:
 
     def __init__(self, engine, mode):
         self.engine, self.names, self.token, self.strangers = engine, Names(), "", {}
-        self.is_secure = mode == "secure"
-        settings = settings_of({"three": "three servers", "secure": "secure"}.get(mode, "containers"))
+        self.is_secure = "secure" in mode
+        settings = settings_of("secure" if self.is_secure else "three servers" if "three" in mode else "containers")
+        if "one" in mode:
+            settings["ROSTRA_BOOTSTRAP_EXPECT"] = "1"
         if self.is_secure:
             self._create_secrets()
-        if mode == "etcd":
+        if "etcd" in mode:
             etcd.NETWORK = OUTSIDE.removesuffix(".1")
             self.etcd = etcd.Etcd(new_volume(), 1)
             self.etcd.start()
@@ -312,11 +314,11 @@ class Procedures(Operations):
         own.until(lambda: own.ask("kv/own?raw").text == value, "the renamed cluster")
 
 
-def main():
+def main(operator_class=Procedures):
     logs, mode, *steps = sys.argv[1:]
     engine, began = Engine(Path(logs)), time.monotonic()
     try:
-        operator = Procedures(engine, mode)
+        operator = operator_class(engine, mode)
         operator.own.is_well()
         for step in steps:
             print(f"{time.monotonic() - began:4.0f} s: {step}", flush=True)
@@ -325,7 +327,7 @@ def main():
             operator.own.is_well()
             if step != "upgrade 0.9.0":  # which keeps its hints outside of the volume
                 operator.own.uses_hints("response")
-                if mode != "etcd":  # a follower would need a read grant, and so more reads than a busy machine can send in turn
+                if "etcd" not in mode:  # a follower would need a read grant, and so more reads than a busy machine can send in turn
                     operator.own.until(operator.leader, "a leader").uses_hints("barrier")
         for stranger in operator.strangers.values():
             stranger.is_well()

@@ -6,18 +6,13 @@
 import itertools
 import os
 import random
-import subprocess
-from tempfile import TemporaryDirectory
 
 import pytest
 
-from ..harness import prepared
-from ..harness.program import Program
 from ..pages.journey_scene import FIVE
-from ..pages.launch import NAMESPACE
+from .launch import MARKS, play
 
-LIMIT_S = 900
-pytestmark = [pytest.mark.process, pytest.mark.timeout(LIMIT_S + 20), pytest.mark.interop("unshare", "ip")]
+pytestmark = MARKS
 
 STRANGERS = ("namesake", "other")
 OPERATIONS = {
@@ -50,16 +45,6 @@ FIXED = [
     "secure: move gossip, lose consensus, restore",
     pytest.param("etcd: move gossip, double consensus, etcd_rollback", marks=pytest.mark.interop("etcd")),
 ]
-
-
-def play(folder, mode, steps):
-    if subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
-        pytest.skip("namespaces of our own are not allowed here")
-    with TemporaryDirectory(dir="/tmp") as volumes:  # short enough for socket paths
-        environment = Program([]).environment_in(folder) | {"TMPDIR": volumes}
-        done = prepared.run(folder, environment, [str(folder), mode, *steps], LIMIT_S, module="tests.process.operations.steps")
-    print(done.stdout.decode(), done.stderr.decode()[-5000:])
-    assert done.returncode == 0
 
 
 @pytest.mark.parametrize("sequence", [*(pytest.param(each, marks=pytest.mark.ci) for each in IN_CI), *FIXED])

@@ -30,6 +30,7 @@ class CatalogHub(SmallHub):
     """Its state is that of the catalog role, whose server leads unless ``leader`` is set to False."""
 
     upstream = "n1"
+    home = None
 
     def __init__(self, datacenter: str = "dc1") -> None:
         self.catalog = Catalog()

@@ -18,6 +18,7 @@ class Views:
 
     def __init__(self) -> None:
         self.upstream = "first"
+        self.home = None
         self.upstreams: Sequence[Upstream] = ()
         self.asked, self.has_leader = asyncio.Event(), asyncio.Event()
         self.has_leader.set()

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 import grpc
@@ -14,6 +15,7 @@ from rostra.common.listening import UNIX, Ports
 from rostra.common.model.addresses import host_port
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import RaftSource
+from rostra.common.role_clients.held import HeldChannel
 from rostra.common.rpc.caller import CLIENT, peer_address
 from rostra.common.rpc.doors import Door, PortLimits
 from rostra.common.rpc.forward import forward, readiness
@@ -30,6 +32,7 @@ from rostra.gateway.grpc_port.alternatives import explain_missing
 from rostra.gateway.grpc_port.consensus_servicer import CONSENSUS_SERVICE, PublicConsensus
 from rostra.gateway.grpc_port.default_token import with_default_token
 from rostra.gateway.grpc_port.gossip_servicer import PublicGossip
+from rostra.gateway.grpc_port.home_channel import HomeChannel
 from rostra.gateway.grpc_port.http_rules import with_http_rules
 from rostra.gateway.grpc_port.near_agent import with_near_agent
 from rostra.gateway.grpc_port.server_channel import ServerChannel
@@ -124,9 +127,20 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
     if settings.follows_views and not channels.is_here("catalog"):
         targets["catalog"] = cast("aio.Channel", ServerChannel(backends.servers))
         ready |= {f"rostra.v1.{service}": backends.servers.is_known for service in SERVICES_OF["catalog"]}
+    elif (home := backends.hub.home) is not None:
+        following = cast("aio.Channel", HomeChannel(home, backends.hub.use))
+        targets["catalog"] = cast("aio.Channel", HeldChannel(following, "catalog", backends.servers.hold_s))
+    if backends.hub.home is not None:
+        for name in (CONSENSUS_SERVICE, *(f"rostra.v1.{service}" for service in SERVICES_OF["catalog"])):
+            ready[name] = partial(_is_ready, backends, ready[name])
     for role, channel in targets.items():
         handlers.merge(_naming_client(forward(SERVICES_OF[role], channel, settings.call_limit_s)))
     return handlers, ready
+
+
+def _is_ready(backends: GrpcBackends, at_home: Callable[[], bool | Awaitable[bool]]) -> bool | Awaitable[bool]:
+    """Returns the health of a service that another server can provide."""
+    return backends.servers.is_known() and backends.hub.is_wired if backends.hub.is_away else at_home()
 
 
 def _naming_client(forwarded: Handlers) -> Handlers:

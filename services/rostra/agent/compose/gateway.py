@@ -194,11 +194,13 @@ def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | N
     wiring = process.wiring
     if consensus is not None:
         return RaftInProcess(consensus.role.consensus)
+    by_gossip = RaftByGossip(GossipClient(wiring.held("gossip")), process.identity.datacenter, views.hub, views.discovered)
     if process.identity.server and wiring.reaches("consensus"):
         from rostra.common.role_clients.consensus import ConsensusClient
 
-        return RaftByConsensus(ConsensusClient(wiring.channel("consensus")), views.hub, ConsensusClient(wiring.held("consensus")))
-    return RaftByGossip(GossipClient(wiring.held("gossip")), process.identity.datacenter, views.hub, views.discovered)
+        direct, held = ConsensusClient(wiring.channel("consensus")), ConsensusClient(wiring.held("consensus"))
+        return RaftByConsensus(direct, views.hub, held, by_gossip)
+    return by_gossip
 
 
 def _late_client(module: str, name: str, servers: Servers) -> Any:

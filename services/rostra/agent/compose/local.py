@@ -60,7 +60,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         on_service_change=count_change,
         before_repair=None
         if process.wiring.is_here("gossip")
-        else partial(wait_while_replaced, process.wiring.channel("gossip"), control.node.own.describe()),
+        else partial(wait_while_replaced, process.wiring.channel("gossip"), control.node.own.describe(), lambda: hub.is_away),
     )
     hub.callers.listen(count_change)  # this service filters the list by the token
     count_change()

@@ -13,6 +13,7 @@ from rostra.agent.context import Component, ProcessContext, Service
 from rostra.agent.upstream.datacenters import DatacenterViews
 from rostra.agent.upstream.judge import CatalogJudge
 from rostra.agent.upstream.members import ServersByGossip
+from rostra.agent.upstream.own_catalog import OwnCatalogFirst
 from rostra.agent.upstream.wan_addresses import translating_queries
 from rostra.agent.vitals import lag_of_datacenters
 from rostra.common.model.wan_addresses import with_wan_addresses
@@ -44,10 +45,11 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
     discovered: ServersByGossip | None = None
     if settings.roles.catalog_by_gossip and catalog is None:
         discovered = _discover_servers(process, members, lambda: hub.connection is not None and hub.contact.known_leader)
-    upstreams = discovered or process.wiring.catalogs()
+    own_first = _with_fallbacks(process, members)
+    upstreams: Upstreams = discovered or own_first or process.wiring.catalogs()
     label = "gateway" if process.wiring.is_here("gateway") else "dns" if process.wiring.is_here("dns") else "local"
     limits = HubLimits(view_bytes=settings.limits.max_view_bytes)
-    shared: dict[str, Any] = {"role": label, "limits": limits, "hold_s": hold_s, "rng": process.rng}
+    shared: dict[str, Any] = {"role": label, "limits": limits, "hold_s": hold_s, "rng": process.rng, "home": own_first and own_first.home}
     down_policy = _DOWN_POLICIES[settings.acl.down_policy] if settings.acl.enabled else None
     make_hub = partial(Hub, upstreams, identity, down_policy=down_policy, report_only=settings.acl.report_only, **shared)
     hub: Hub = make_hub(
@@ -56,6 +58,8 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         expects_tokens=process.node_enforces,
         hint=process.hint_of("consensus"),
     )
+    if own_first and hub.home:
+        own_first.follow(hub.home, label)
     servers = Servers(upstreams, hub, hold_s, process.rng)
     translate = with_wan_addresses if settings.addresses.translate_wan else None
     datacenters = DatacenterViews(
@@ -70,11 +74,12 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         tokens.listen(lambda: hub.callers.set_recovery(tokens.recovery, identity.name))
     return Views(
         # On its own, local needs other datacenters only for watches, which start that part on demand.
-        parts=tuple(filter(None, (discovered, _HubRunner(hub), datacenters if label != "local" else None))),
+        parts=tuple(filter(None, (discovered, own_first, _HubRunner(hub), datacenters if label != "local" else None))),
         measures={"stale_views": hub.lag, "stale_remote_views": lambda: lag_of_datacenters(datacenters.in_use())},
         hub=hub,
         datacenters=datacenters,
         upstreams=upstreams,
+        own_first=own_first,
         servers=servers,
         queries=(translating_queries(identity.datacenter) if translate else QueryClient)(servers),
         judge=CatalogJudge(servers, hub.callers),
@@ -87,6 +92,8 @@ class Views(Component, frozen=True, kw_only=True):
     datacenters: DatacenterViews
     upstreams: Upstreams
     """The catalogs that the hub can use."""
+    own_first: OwnCatalogFirst | None
+    """The same, if this is a separate service of a server."""
     servers: Servers
     """Sends the requests that no view can answer to the hub's catalog."""
     queries: QueryClient
@@ -105,6 +112,15 @@ def _discover_servers(process: ProcessContext, members: GossipClient, is_served:
 
         return ServersOfReplica(members, process.identity, connector, settings.roles.servers, settings.ports.server, is_served)
     return ServersByGossip(members, process.identity, connector, tuple(dict.fromkeys(settings.join.start_join + settings.join.retry_join)))
+
+
+def _with_fallbacks(process: ProcessContext, members: GossipClient) -> OwnCatalogFirst | None:
+    """Returns None unless this process belongs to a server, and has exactly one address for its catalog."""
+    wiring, identity = process.wiring, process.identity
+    if not (identity.server and len(wiring.addresses("catalog")) == 1 and wiring.reaches("gossip")):
+        return None
+    (configured,) = wiring.catalogs().candidates()
+    return OwnCatalogFirst(configured, ServersByGossip(members, identity, wiring.connector, ()), identity.name, wiring.connector)
 
 
 class _HubRunner(Part):

@@ -87,7 +87,7 @@ class MissingFlags(Part):
         else:
             del self._sought[role]
             return
-        if role == "catalog" and self._hub is not None and self._hub.ready:  # at another of its addresses
+        if role == "catalog" and self._hub is not None and self._hub.is_wired:  # at another of its addresses
             del self._sought[role]
         elif f"upstreams.{role}" not in process.reloader.loaded.given and process.path is not None:
             processes = self._node.listed()

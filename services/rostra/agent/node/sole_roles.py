@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -30,12 +31,13 @@ async def require_role(gossip: aio.Channel, process: NodeProcess) -> None:
         await answer_of(call.read())
 
 
-async def wait_while_replaced(gossip: aio.Channel, process: NodeProcess) -> None:
-    """Holds back a process that has a successor, until its link ends it. Returns if gossip is down."""
+async def wait_while_replaced(gossip: aio.Channel, process: NodeProcess, lacks_catalog: Callable[[], bool]) -> None:
+    """Holds back a process that has a successor, until its link ends it. Returns if gossip is down, unless the node's catalog is down too:
+    the whole server may then have been replaced or removed."""
     while True:
         try:
             return await require_role(gossip, process)
-        except Conflict:
-            await asyncio.sleep(1)
-        except RostraError:
-            return None
+        except RostraError as error:
+            if not (isinstance(error, Conflict) or lacks_catalog()):
+                return None
+        await asyncio.sleep(1)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -31,6 +32,8 @@ if TYPE_CHECKING:  # a client agent does not import consensus
     from rostra.consensus.service.engine import Engine
 
 RETRY_S: Final = 0.5
+QUICK_S: Final = 1.0
+"""The timeout of a call to consensus if there is another source."""
 
 
 class ServersByGossip(Part):
@@ -58,6 +61,11 @@ class ServersByGossip(Part):
     @property
     def ready(self) -> bool:
         return bool(self.candidates())
+
+    @property
+    def cluster(self) -> str:
+        """The cluster tag of this node; empty if it has none."""
+        return self._cluster
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"consul": {"known_servers": str(len(self.candidates()))}}
@@ -165,23 +173,30 @@ class RaftByGossip(RaftSource):
 
 class RaftByConsensus(RaftSource):
     """The servers for a gateway that reaches consensus in another process. Consensus knows a new leader earlier than the views do.
-    The calls of ``held`` wait while consensus is replaced."""
+    The calls of ``held`` wait while consensus is replaced. ``fallback`` serves while the views use another server."""
 
-    def __init__(self, consensus: ConsensusClient, views: Hub, held: ConsensusClient | None = None) -> None:
-        self._held = held or consensus
+    def __init__(self, consensus: ConsensusClient, views: Hub, held: ConsensusClient, fallback: RaftByGossip) -> None:
+        self._held = held
         self._consensus = consensus
         self._views = views
+        self._fallback = fallback
 
     async def leader(self) -> Leader:
-        try:
-            leadership = (await self._consensus.get_status(timeout_s=1.0)).leadership
-        except RostraError:
-            return _reported_leader(self._views)
-        return Leader(leadership.leader, leadership.leader_address)
+        if not self._views.is_away:
+            with suppress(RostraError):
+                leadership = (await self._consensus.get_status(QUICK_S)).leadership
+                return Leader(leadership.leader, leadership.leader_address)
+        return await self._fallback.leader()
 
     async def peers(self) -> Sequence[str]:
-        configuration = await self._held.get_configuration()
-        return sorted(member.address for member in configuration.members)
+        try:
+            configuration = await (self._consensus.get_configuration(QUICK_S) if self._views.is_away else self._held.get_configuration())
+            if configuration.members or not self._views.is_away:
+                return sorted(member.address for member in configuration.members)
+        except RostraError:
+            if not self._views.is_away:
+                raise
+        return await self._fallback.peers()
 
 
 class RaftInProcess(RaftSource):

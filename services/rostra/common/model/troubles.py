@@ -58,6 +58,13 @@ KINDS: Final[Mapping[str, Kind]] = {
         "Fix the cause shown in the error or another status line. Otherwise, check connectivity to the servers and the agent log.",
         is_gossiped=False,
     ),
+    "catalog_fallback": Kind(
+        "sync",
+        False,
+        "A service uses another server, because this server's catalog is unreachable or behind.",
+        "Restart catalog or consensus if one is down or hangs. Otherwise, check -catalog of that service, and its agent log.",
+        is_gossiped=False,
+    ),
     "stale_remote_views": Kind(
         "sync",
         False,

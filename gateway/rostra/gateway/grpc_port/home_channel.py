@@ -1,0 +1,88 @@
+"""A channel to a server's own catalog, or to another server while the views use that one (docs/design/failover.md#a-servers-own-services).
+
+Unlike ``server_channel``, it has no limits of its own, and keeps its calls until the views have found another server. They then end as if
+the connection had broken, so that a ``HeldChannel`` repeats the reads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any, Final
+
+import grpc
+from grpc import aio
+
+from rostra.common.role_clients.held import READS
+from rostra.errors import Unavailable
+from rostra.views.connection import Connection
+from rostra.views.failover import Reason
+from rostra.views.home import Home
+
+_RESUMABLE: Final = (*READS, "Watch", "Write", "RegisterProgram")
+"""The names of the methods that the gateway or the client can continue at another server begin with one of these."""
+
+
+class HomeChannel:
+    """The part of ``aio.Channel`` that ``forward`` uses. ``use_views`` makes idle views check their catalog."""
+
+    def __init__(self, home: Home, use_views: Callable[[], None]) -> None:
+        self._home = home
+        self._use_views = use_views
+
+    def unary_unary(self, path: str) -> Any:
+        ends_at = _ends_at(path)
+
+        async def call(request: bytes, **options: Any) -> Any:
+            connection = self._connection()
+            method: Any = connection.upstream.channel.unary_unary(path)
+            return await _follow(connection, method(request, **options), ends_at)
+
+        return call
+
+    def unary_stream(self, path: str) -> Any:
+        return lambda request: _Stream(self._connection(), lambda channel: channel.unary_stream(path)(request), _ends_at(path))
+
+    def stream_stream(self, path: str) -> Any:
+        return lambda: _Stream(self._connection(), lambda channel: channel.stream_stream(path)(), _ends_at(path))
+
+    def _connection(self) -> Connection:
+        self._use_views()
+        return self._home.in_use
+
+
+class _Stream:
+    def __init__(self, connection: Connection, begin: Callable[[aio.Channel], Any], ends_at: Reason | None) -> None:
+        self._connection = connection
+        self._call = begin(connection.upstream.channel)
+        self._ends_at = ends_at
+
+    async def write(self, request: bytes) -> None:
+        await self._call.write(request)
+
+    async def done_writing(self) -> None:
+        await self._call.done_writing()
+
+    def cancel(self) -> None:
+        self._call.cancel()
+
+    async def read(self) -> Any:
+        return await _follow(self._connection, self._call.read(), self._ends_at)
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        while (response := await self.read()) is not aio.EOF:
+            yield response
+
+
+def _ends_at(path: str) -> Reason | None:
+    """Returns the least reason for a move that ends a call. None: a write or a backup, which may still succeed."""
+    method = path.rpartition("/")[2]
+    if method == "Elect":  # a running catalog ends the leadership itself, before the session can expire
+        return Reason.SILENT
+    return Reason.BEHIND if method.startswith(_RESUMABLE) else None
+
+
+async def _follow(connection: Connection, response: Awaitable[Any], ends_at: Reason | None) -> Any:
+    try:
+        return await (response if ends_at is None else connection.follow(response, ends_at))
+    except Unavailable as error:
+        raise aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, aio.Metadata(), aio.Metadata(), str(error)) from None

@@ -1,0 +1,85 @@
+"""The catalogs for a server's separate dns, gateway and local (docs/design/failover.md#a-servers-own-services)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from msgspec.structs import replace
+
+from rostra.agent.upstream.members import ServersByGossip
+from rostra.common.model.servers import CLUSTER_TAG, cluster_tag, server_address
+from rostra.common.part import Part
+from rostra.common.rpc.addressee import AddressedChannel
+from rostra.common.rpc.channels import Connector
+from rostra.common.telemetry import troubles
+from rostra.errors import NotServed
+from rostra.views.home import Home
+from rostra.views.upstreams import Upstream
+
+
+class OwnCatalogFirst(Part):
+    """Implements ``Upstreams``: the configured catalog, and the other live servers of its cluster. ``node`` is this server's name."""
+
+    name = "own catalog"
+
+    def __init__(self, configured: Upstream, servers: ServersByGossip, node: str, connector: Connector) -> None:
+        self.home = replace(configured, check_cluster=self._learn_cluster)
+        self._state = Home(self.home)
+        self._servers = servers
+        self._node = node
+        self._connector = connector
+        self._home_cluster = ""
+        """The last cluster that the configured catalog named."""
+        self._others: dict[tuple[str, str], Upstream] = {}
+        """By address and cluster."""
+
+    def follow(self, state: Home, service: str) -> None:
+        """Takes the state of the hub that ``service`` uses."""
+        self._state = state
+        state.on_move = partial(_report_fallback, state, service)
+
+    @property
+    def ready(self) -> bool:
+        """False while only other servers have answered, so that a rolling update does not spread a wrong ``-catalog``."""
+        return self._state.has_answered or not self._state.is_away
+
+    async def run(self) -> None:
+        await self._servers.run()
+
+    def candidates(self) -> Sequence[Upstream]:
+        cluster = self._cluster()
+        servers = [each for each in self._servers.living() if each.name != self._node]
+        wanted = [(server_address(each), cluster) for each in servers if cluster and each.tags.get(CLUSTER_TAG) == cluster]
+        self._others = {each: self._others.get(each) or self._connect(*each) for each in wanted}
+        return (self.home, *self._others.values())
+
+    def sought(self) -> Sequence[str]:
+        return ()
+
+    def population(self) -> int:
+        return 0
+
+    def _connect(self, address: str, cluster: str) -> Upstream:
+        """Each call names the cluster, because the address may get a new server before gossip shows that."""
+        return Upstream(address, AddressedChannel(self._connector.connect(address), lambda: cluster), partial(self._check_cluster, address))
+
+    def _cluster(self) -> str:
+        """Returns this server's cluster. It is empty if neither gossip nor the catalog has named one, or if they disagree."""
+        named = {self._home_cluster, self._servers.cluster} - {""}
+        return named.pop() if len(named) == 1 else ""
+
+    def _learn_cluster(self, cluster_id: str) -> None:
+        self._home_cluster = cluster_tag(cluster_id) or self._home_cluster
+
+    def _check_cluster(self, address: str, cluster_id: str) -> None:
+        if not cluster_id or cluster_tag(cluster_id) != self._cluster():
+            raise NotServed(f"the server at {address} does not belong to this node's cluster")
+
+
+def _report_fallback(home: Home, service: str) -> None:
+    """Reports a problem while ``service`` uses another server."""
+    if home.is_away:
+        troubles.report("catalog_fallback", f"{service} uses {home.in_use.upstream.address} instead of {home.upstream.address}.")
+    else:
+        troubles.clear("catalog_fallback")

@@ -1,0 +1,23 @@
+"""Runs a sequence of steps in namespaces of its own."""
+
+import subprocess
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from ..harness import prepared
+from ..harness.program import Program
+from ..pages.launch import NAMESPACE
+
+LIMIT_S = 900
+MARKS = [pytest.mark.process, pytest.mark.timeout(LIMIT_S + 20), pytest.mark.interop("unshare", "ip")]
+
+
+def play(folder, mode, steps, module="steps"):
+    if subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
+        pytest.skip("namespaces of our own are not allowed here")
+    with TemporaryDirectory(dir="/tmp") as volumes:  # short enough for socket paths
+        environment = Program([]).environment_in(folder) | {"TMPDIR": volumes}
+        done = prepared.run(folder, environment, [str(folder), mode, *steps], LIMIT_S, module=f"{__package__}.{module}")
+    print(done.stdout.decode(), done.stderr.decode()[-5000:])
+    assert done.returncode == 0
