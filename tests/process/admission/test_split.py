@@ -121,7 +121,7 @@ def test_a_server_among_three_catches_up_returns_without_its_folders_and_is_repl
         for host in (server.catalog, server.consensus):
             server.start_on(host)
         server.front.serves()
-        assert have_same_secrets(one, *server.hosts)
+        eventually(lambda: have_same_secrets(one, *server.hosts), 60, "both have caught up")  # the gateway serves without them
 
         for invitation in one.api.get("/v1/acl/invitations").json():
             one.cli("invite", "revoke", invitation["ID"])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -179,3 +180,24 @@ def test_a_datacenter_whose_servers_are_gone_has_no_path_until_they_are_back(joi
     two.start()
     eventually(lambda: "db-1" in client.nodes("?dc=dc2"), 60.0, "the way is back by itself")
     eventually(lambda: client.dig("db.service.dc2.consul") == ["10.2.0.1"], SOON_S, "in DNS too")
+
+
+def test_a_server_without_its_catalog_follows_the_other_datacenter(tmp_path):
+    one = Fleet(tmp_path, AGENTS, block=178, apart=["dc1-s1"])
+    two = Fleet(tmp_path, AGENTS, block=179, servers=1, datacenter="dc2")
+    near, far = one.servers[0], two.servers[0]
+
+    def follows(address):
+        far.api.register("db-1", address, Service={"Service": "db"})
+        eventually(lambda: near.dns.addresses("db.service.dc2.consul") == [address], 10, "DNS")
+        eventually(lambda: near.api.get("/v1/catalog/service/db?dc=dc2").json()[0]["Address"] == address, 10, "HTTP")
+
+    with one.running(), two.running():
+        near.cli("join", "-wan", f"{far.address}:{far.ports.serf_wan}")
+        for number, fault in enumerate((signal.SIGSTOP, signal.SIGKILL)):
+            follows("10.2.0.100")
+            near.running["catalog"].send(fault)
+            follows(f"10.2.0.{number + 1}")
+            if fault == signal.SIGSTOP:
+                near.running["catalog"].send(signal.SIGCONT)
+                near.running["dns"].wait_for_line("trouble ends.*catalog_fallback")

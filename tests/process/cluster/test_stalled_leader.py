@@ -5,9 +5,12 @@ from __future__ import annotations
 import signal
 from pathlib import Path
 
+import grpc
 import httpx
 import pytest
 
+from rostra.v1.keys_pb2 import PutKeyRequest
+from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 from tests.support.waiting import eventually
 
 from ..harness.defaults import QUICK_ELECTIONS
@@ -55,7 +58,10 @@ def test_the_leader_hands_over_whatever_hangs_and_no_lock_is_lost(tmp_path: Path
         eventually(lambda: renew() and is_troubled(odd), LIMIT_S, "it reports its trouble")
         odd.running["consensus"].wait_for_line("trouble begins.*does not complete a write to the log")
         assert odd.api.put(f"/v1/session/renew/{session}", within_s=LIMIT_S).is_success, "it still passes renewals on"
-        assert "does not complete a write to the log" in odd.api.put("/v1/kv/refused", 1, within_s=LIMIT_S).text
+        assert odd.api.put("/v1/kv/written", 1, within_s=LIMIT_S).is_success, "its gateway uses another server"
+        with grpc.insecure_channel(f"unix:{odd.data}/catalog.sock") as catalog:
+            refusal = KeyValueServiceStub(catalog).PutKey.future(PutKeyRequest(key=b"refused"), timeout=LIMIT_S)
+            assert "does not complete a write to the log" in refusal.details()
         hang.unlink()
         eventually(lambda: renew() and not is_troubled(odd), LIMIT_S, "the trouble ends")
 
