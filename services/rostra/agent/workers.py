@@ -34,6 +34,8 @@ from rostra.errors import ConfigError
 PARENT_VARIABLE: Final = "_ROSTRA_PARENT"
 WORKER_VARIABLE: Final = "_ROSTRA_WORKER"
 """Tells a worker that it is no process of the node: its parent reloads it, and gives it its token."""
+PRELOADING: Final = "preloading"
+"""The value of that variable if the parent preloads all names."""
 _FILE: Final = "dns-workers.json"
 _TAKEN_OVER: Final = (
     "domain",
@@ -59,12 +61,15 @@ class DnsWorkers:
 
     name: Final = "dns workers"
 
-    def __init__(self, count: int, identity: Identity, folder: Path, upstreams: Sequence[str], rng: random.Random) -> None:
+    def __init__(
+        self, count: int, identity: Identity, folder: Path, upstreams: Sequence[str], rng: random.Random, *, preloads: bool = False
+    ) -> None:
         self._count = count
         self._identity = identity
         self._file = folder / _FILE
         self._upstreams = upstreams
         self._rng = rng
+        self._preloads = preloads
         self._running: set[subprocess.Popen[bytes]] = set()
         self._restarts = 0
         self._writing = threading.Lock()
@@ -137,7 +142,8 @@ class DnsWorkers:
         command = [sys.executable, "-P", "-m", "rostra.cli", "agent", "-roles=dns", f"-config-file={self._file}", *self._upstreams]
         # The file already has the settings that this process got from variables.
         environment = {name: value for name, value in os.environ.items() if not name.startswith(VARIABLE_PREFIX)}
-        environment[PARENT_VARIABLE] = environment[WORKER_VARIABLE] = str(os.getpid())
+        environment[PARENT_VARIABLE] = str(os.getpid())
+        environment[WORKER_VARIABLE] = PRELOADING if self._preloads else "plain"
         while True:
             if not await on_disk(self._file.exists):  # another DNS service of the node has removed it at its end
                 await on_disk(self._write)

@@ -12,6 +12,7 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``causes``            why no catalog serves this process, for the errors of requests
 ``barriers``          many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
 ``topic_resolver``    finds the view for a name; ``node_names`` decides when the node list answers for single nodes
+``preloader``         keeps the views of all nodes and services, for a server's separate DNS
 ``waiting_readers``   blocking reads, which wait for a view to change
 ``token_watch``       what the catalog says about the tokens in use, apart from the topics
 ``callers``           what each token may see and do in this process; ``limited_reader`` reads the views with its rights
@@ -25,5 +26,5 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``servers``           all other requests to the servers: which one is asked, how long a request is held, and whether it is repeated
 
 All modules are pure except ``hub``, ``servers``, the three drivers, ``connection``, ``token_watch``, ``callers``, ``waiting_readers``,
-``questions``, ``link_hub``, ``key_progress``, ``instances`` and ``applied_index``.
+``questions``, ``preloader``, ``link_hub``, ``key_progress``, ``instances`` and ``applied_index``.
 """

@@ -516,6 +516,10 @@ class Hub:
     def subscription(self, topic: Topic) -> TopicSubscription:
         return self._resolver.find(topic, self._loop.time())[1]
 
+    def is_subscribed(self, subscription: TopicSubscription) -> bool:
+        """Whether the hub still follows the changes of this subscription."""
+        return self._subscriptions.holds(subscription) and not subscription.is_question
+
     async def _first(self, topics: Sequence[Topic], timeout_s: float | None, question: Question | None = None) -> Reading:
         longest_s = FIRST_SNAPSHOT_S if timeout_s is None else min(timeout_s, FIRST_SNAPSHOT_S)
         if reading := await self._reloaded(topics, self._loop.time() + longest_s):

@@ -1,5 +1,6 @@
 """Plays ``MODE STEP...`` as ``steps`` does, with the steps that take one service down."""
 
+import itertools
 import re
 import signal
 import time
@@ -12,10 +13,12 @@ import httpx
 
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc, keys_pb2, keys_pb2_grpc, sessions_pb2, sessions_pb2_grpc
 from rostra.views.limits import DEFAULT_LIMITS
+from rostra.views.preloader import MAX_INSTANCES, MAX_SERVICES
 from tests.support.waiting import eventually
 
 from ..deploy.previous import commit_of, prepared_version
 from ..harness.http import PLAIN
+from ..harness.names import Resolver
 from ..harness.register import clients, transaction
 from ..pages.journey_scene import FIVE
 from ..pages.machines import ip
@@ -113,6 +116,45 @@ class Outages(steps.Procedures):
                 found = self.own.resolve("moving.node")
                 assert found in ([], [address])
                 resolved += found
+
+    def _fill(self):
+        """Registers as many services and instances as DNS preloads, and returns names that nobody has looked up."""
+        names = [f"s{number}" for number in range(MAX_SERVICES - 10)]
+        for node in range(MAX_INSTANCES // MAX_SERVICES):
+            self.own.write("catalog/register", {"Node": f"host-{node}", "Address": f"10.9.1.{node + 1}"})
+            operations = [{"Service": {"Verb": "set", "Node": f"host-{node}", "Service": {"Service": name}}} for name in names]
+            for first in range(0, len(operations), 64):
+                self.own.write("txn", operations[first : first + 64])
+        return names
+
+    def _await_preloading(self, count):
+        self.own.until(lambda: int(re.search(r"preloaded_services = (\d+)", self.own.run("info").stdout)[1]) > count, "the preloading")
+
+    def catalog_restart(self):
+        """No first lookup fails while the only catalog stops, stays down, and loads the log."""
+        own, names = self.own, self._fill()
+        self._await_preloading(len(names))
+        own["catalog"].stop(signal.SIGKILL)
+        assert all(own.resolve(f"{names.pop()}.service") for _ in range(100))
+        with ThreadPoolExecutor(1) as thread:
+            own["catalog"].start()
+            write = thread.submit(own.write, "catalog/register", {"Node": "host-0", "Address": "10.9.2.1"})
+            for name in itertools.cycle(names):
+                addresses = Resolver(own["dns"].address, 8600).addresses(f"{name}.service.consul")
+                assert len(addresses) == 2
+                if "10.9.2.1" in addresses or (write.done() and write.result()):
+                    break
+
+    def large_fallback(self, fault):
+        """All preloaded views move to another server in time."""
+        own, names = self.own, self._fill()
+        self._await_preloading(len(names))
+        self._place("follower")
+        with self._down(own, "catalog", fault):
+            began = time.monotonic()
+            self.servers[1].ask("catalog/deregister", "PUT", {"Node": "host-0"}).raise_for_status()
+            in_time(lambda: all(own.resolve(f"{name}.service") == ["10.9.1.2"] for name in names[::499]), began, "the deregistration")
+            print(f"        correct after {time.monotonic() - began:.1f} s", flush=True)
 
     def mistyped_catalog(self):
         own = self.own

@@ -32,6 +32,12 @@ def test_an_idle_service_falls_back(mode, tmp_path):
     play(tmp_path, mode, [f"unused {fault} {position}" for fault in faults for position in ("leader", "follower")], MODULE)
 
 
+@pytest.mark.parametrize("sequence", ["one: catalog_restart", "three: large_fallback killed, large_fallback frozen"])
+def test_dns_at_the_limits_of_preloading(sequence, tmp_path):
+    mode, steps = sequence.split(": ")
+    play(tmp_path, mode, steps.split(", "), MODULE)
+
+
 @pytest.mark.ci
 def test_a_sample_of_cells(tmp_path):
     play(tmp_path, "three", ["cell catalog frozen follower", "cell consensus killed follower"], MODULE)

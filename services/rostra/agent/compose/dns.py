@@ -8,6 +8,7 @@ Offers: DnsService.
 from __future__ import annotations
 
 import json
+import os
 
 from msgspec.structs import asdict, replace
 
@@ -16,7 +17,7 @@ from rostra.agent.config.effective import described
 from rostra.agent.context import ProcessContext, Service, socket_ownership
 from rostra.agent.tls.contexts import server_context
 from rostra.agent.upstream.datacenters import LimitedDatacenters
-from rostra.agent.workers import DnsWorkers
+from rostra.agent.workers import PRELOADING, WORKER_VARIABLE, DnsWorkers
 from rostra.common.listening import UNIX
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import TOKEN
@@ -28,7 +29,9 @@ from rostra.dns.query_runner import QueryRunner
 from rostra.dns.role import DnsRole
 from rostra.errors import ConfigError
 from rostra.v1.dns_pb2_grpc import add_DnsServiceServicer_to_server
+from rostra.views.callers import EVERYBODY
 from rostra.views.limited_reader import LimitedReader
+from rostra.views.preloader import Preloader
 
 
 def build(process: ProcessContext, members: GossipClient, views: Views) -> Service[DnsRole]:
@@ -49,7 +52,17 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Servi
     handlers = Handlers()
     handlers.add(add_DnsServiceServicer_to_server, role.servicer)
     has_workers = settings.workers > 1 and any(not address.startswith(UNIX) for address in settings.addresses)
-    return Service(role=role, parts=(role, _build_workers(process)) if has_workers else (role,), handlers=handlers)
+    workers = _build_workers(process) if has_workers else None
+    preloader = Preloader(hub, lambda: hub.callers.rights_now(token()) if has_acl else EVERYBODY) if _preloads(process) else None
+    return Service(role=role, parts=tuple(filter(None, (role, workers, preloader))), handlers=handlers)
+
+
+def _preloads(process: ProcessContext) -> bool:
+    """Returns whether this is a server's DNS service that outlives its catalog. A worker follows its parent."""
+    if WORKER_VARIABLE in os.environ:
+        return os.environ[WORKER_VARIABLE] == PRELOADING
+    wiring = process.wiring
+    return process.identity.server and wiring.is_here("dns") and not wiring.is_here("catalog")
 
 
 def _settings(process: ProcessContext) -> DnsSettings:
@@ -74,7 +87,9 @@ def _build_workers(process: ProcessContext) -> DnsWorkers:
         addresses = [f"unix:{process.path}/{name}.sock"] if process.wiring.is_here(name) else process.wiring.addresses(name)
         if addresses:
             upstreams.append(f"-{name}={','.join(addresses)}")
-    workers = DnsWorkers(process.settings.dns.workers - 1, process.identity, process.path, upstreams, process.rng)
+    workers = DnsWorkers(
+        process.settings.dns.workers - 1, process.identity, process.path, upstreams, process.rng, preloads=_preloads(process)
+    )
 
     def configure(_: object = None) -> None:
         workers.configure(json.loads(described(process.reloader.loaded)), process.dns_token())

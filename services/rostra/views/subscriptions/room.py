@@ -117,8 +117,9 @@ class Room:
         self._room[of_keys] = max(limit - _size(alike), limit // 64)
 
     def _needs_room(self, subscription: TopicSubscription) -> bool:
-        """Whether the topic is in use, is being received, or is too large by itself."""
-        return bool(subscription.pins or subscription.parts_size) or subscription.view.size > self.view_bytes
+        """Whether the topic is in use, is being received, or is too large by itself. A preloaded view yields to one that is read."""
+        is_in_use = subscription.pins > subscription.is_preloaded
+        return is_in_use or subscription.parts_size > 0 or subscription.view.size > self.view_bytes
 
     def _refuse_largest(self, subscription: TopicSubscription) -> None:
         what = "keys and sessions" if subscription.topic.kind in KEYS_AND_SESSIONS else "parts of the catalog"

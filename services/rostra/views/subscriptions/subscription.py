@@ -37,7 +37,7 @@ class TopicSubscription:
     ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
     the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
     subscription. ``refusal`` is why the topic was given up, unless its rights changed. ``refused`` are the secrets that the server has
-    not accepted for the topic since its last answer.
+    not accepted for the topic since its last answer. ``is_preloaded``: one of the ``pins`` is that of ``rostra.views.preloader``.
     """
 
     __slots__ = (
@@ -48,6 +48,7 @@ class TopicSubscription:
         "confirmed_in",
         "consistency",
         "is_early",
+        "is_preloaded",
         "is_question",
         "kept_at",
         "last_used",
@@ -86,6 +87,7 @@ class TopicSubscription:
         self.loaded = False
         self.last_used = now
         self.pins = 0
+        self.is_preloaded = False
         self.visible_set = ""
         self.is_question = False
         self.questions = self.answered_at = 0

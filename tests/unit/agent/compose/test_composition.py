@@ -10,11 +10,13 @@ from operator import attrgetter
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.agent import compose as builders
 from rostra.agent.compose.composition import compose
 from rostra.agent.config import load
 from rostra.agent.config.values import ALL_ROLES
+from rostra.agent.workers import PRELOADING, WORKER_VARIABLE
 from rostra.common.model.identity import Identity
 from rostra.common.telemetry import logs
 from tests.support.builders import context_for
@@ -36,6 +38,25 @@ async def test_a_builder_comes_first_in_its_file_and_offers_what_it_says(role, m
     compose(process_of(before="acl { enabled = true }"))
     assert {name.rpartition(".")[2] for name in built[0].handlers.services} == set(re.findall(r"\w+Service", module.__doc__))
     assert module.__name__ in import_module(f"rostra.{role}").__doc__
+
+
+@pytest.mark.parametrize(
+    ("role", "is_server", "worker", "preloads"),
+    [
+        ("dns", True, None, True),
+        ("dns", True, PRELOADING, True),
+        ("dns", True, "plain", False),
+        ("dns", False, None, False),
+        ("gateway", True, None, False),
+        (None, True, None, False),
+    ],
+)
+async def test_only_the_separate_dns_of_a_server_preloads(monkeypatch, role, is_server, worker, preloads):
+    if worker:
+        monkeypatch.setenv(WORKER_VARIABLE, worker)
+    process = context_for(load(["-dev"], {}, role=role), replace(IDENTITY, server=is_server))
+    assert ("preloader" in {part.name for part in compose(process).services.parts}) == preloads
+    await process.wiring.close()
 
 
 async def test_client_facing_parts_are_marked_to_stop_first():

@@ -1,0 +1,121 @@
+"""Keeps the views of all nodes and services, so that their names resolve without a catalog (docs/design/dns.md#preloading)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+
+from rostra.common.model.catalog import ServiceSummary
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
+from rostra.common.part import Part
+from rostra.errors import Busy, RostraError
+from rostra.views.activity import IS_BACKGROUND
+from rostra.views.callers import Rights
+from rostra.views.hub import Hub
+from rostra.views.subscriptions.subscription import TopicSubscription
+from rostra.views.view import View
+
+MAX_SERVICES: Final = 5000
+MAX_INSTANCES: Final = 10_000
+"""Services beyond either limit are read on demand, as on a client agent."""
+BATCH: Final = 32
+"""The number of views that load at a time. A lookup waits behind no more than these."""
+INTERVAL_S: Final = 1.0
+"""A burst of registrations costs one pass over the service list in this time, instead of one for each."""
+RETRY_S: Final = 600.0
+"""How long a view stays out after the hub has released it for lack of memory. Otherwise it would be loaded again and again."""
+
+log = logging.getLogger("rostra.views")
+
+
+class Preloader(Part):
+    """Pins ordinary subscriptions, and serves no read itself. ``rights`` returns those of the reader, or None while they are unknown."""
+
+    name = "preloader"
+
+    def __init__(self, hub: Hub, rights: Callable[[], Rights | None]) -> None:
+        self._hub = hub
+        self._rights = rights
+        self._loaded_for: Rights | None = None
+        self._pinned: dict[Topic, TopicSubscription] = {}
+        self._retry_at: dict[Topic, float] = {}
+        self._complete_at: tuple[int, int] | None = None
+        """The state of the service list for which all views were loaded."""
+        self._is_over_limit = False
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return {"dns": {"preloaded_services": str(sum(each.loaded for each in self._pinned.values() if each.topic.name))}}
+
+    async def run(self) -> None:
+        IS_BACKGROUND.set(True)
+        while True:
+            await asyncio.sleep(INTERVAL_S)
+            # Views from a catalog that still replays its log would show an old state when DNS starts to respond.
+            if self._hub.is_connected and (rights := self._rights()) is not None:
+                with suppress(RostraError):  # the pins stay, and the next round continues
+                    await self._update(rights)
+
+    async def _update(self, rights: Rights) -> None:
+        self._unpin_released(rights)
+        services, nodes = rights.see((SERVICES, NODES))
+        await self._load((services, nodes))
+        if (listed := self._pinned.get(services)) is None or not listed.loaded:
+            return
+        if (state := (listed.view.loads, listed.view.index)) == self._complete_at:
+            return
+        wanted = [Topic(TopicKind.SERVICE, name, services.visible_set) for name in self._choose(listed.view)]
+        for topic in self._pinned.keys() - {services, nodes, *wanted}:
+            self._unpin(topic)
+        await self._load(wanted)
+        self._complete_at = state
+
+    def _unpin_released(self, rights: Rights) -> None:
+        """Forgets the subscriptions that the hub has released. Unless the permissions have changed, it had no room for them."""
+        now = asyncio.get_running_loop().time()
+        for released in [each for each in self._pinned.values() if not (each.loaded or self._hub.is_subscribed(each))]:
+            self._unpin(released.topic)
+            self._retry_at[released.topic] = now + RETRY_S
+        if rights is not self._loaded_for or (self._retry_at and now >= next(iter(self._retry_at.values()))):
+            self._loaded_for, self._complete_at = rights, None
+            self._retry_at.clear()
+
+    def _choose(self, services: View) -> list[str]:
+        """Returns the names within the limits, in the order of the list. It skips a service that is too large for the remaining room."""
+        names, room = [], MAX_INSTANCES
+        for summary in services.values()[:MAX_SERVICES]:
+            if isinstance(summary, ServiceSummary) and summary.instances <= room:
+                names.append(summary.name.lower())
+                room -= summary.instances
+        was_over_limit, self._is_over_limit = self._is_over_limit, len(names) < len(services)
+        if self._is_over_limit and not was_over_limit:
+            log.info("too many services to preload", extra={"services": len(services), "preloaded": len(names)})
+        return names
+
+    async def _load(self, topics: Sequence[Topic]) -> None:
+        missing = [topic for topic in topics if topic not in self._pinned and topic not in self._retry_at]
+        for start in range(0, len(missing), BATCH):
+            batch = [topic for topic in missing[start : start + BATCH] if self._pin(topic)]
+            with suppress(Busy):
+                await self._hub.read(batch, Consistency.STALE, timeout_s=self._hub.hold_s)
+
+    def _pin(self, topic: Topic) -> bool:
+        """Returns False if the hub has refused the topic recently."""
+        try:
+            subscription = self._hub.subscription(topic)
+        except Busy:
+            self._retry_at[topic] = asyncio.get_running_loop().time() + RETRY_S
+            return False
+        if not subscription.is_preloaded:
+            subscription.is_preloaded = True
+            subscription.pins += 1
+            self._pinned[topic] = subscription
+        return True
+
+    def _unpin(self, topic: Topic) -> None:
+        subscription = self._pinned.pop(topic)
+        subscription.is_preloaded = False
+        subscription.pins -= 1
