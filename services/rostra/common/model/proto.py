@@ -7,7 +7,8 @@ protobuf copies a part that is made on its own. The names and the status are alw
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
 from itertools import compress
 from typing import Any, Final
 
@@ -47,6 +48,11 @@ _STATUS_TO_PROTO = {
     HealthStatus.CRITICAL: catalog_pb2.HEALTH_STATUS_CRITICAL,
 }
 _STATUS_FROM_PROTO = {number: status for status, number in _STATUS_TO_PROTO.items()}
+_EMPTY: Final[Mapping[str, Any]] = {}
+_DEFAULT_WEIGHTS: Final = Weights()
+"""Records share these two values, to save memory."""
+_MAX_SHARED_TAGS: Final = 256
+"""In characters. It bounds the memory of ``_shared``."""
 
 
 def status_to_proto(status: HealthStatus) -> catalog_pb2.HealthStatus.ValueType:
@@ -92,13 +98,24 @@ def node_from_proto(message: catalog_pb2.Node) -> Node:
         name=message.name,
         address=message.address,
         id=message.id,
-        tagged_addresses=dict(addresses) if (addresses := message.tagged_addresses) else {},
-        meta=dict(meta) if (meta := message.meta) else {},
+        tagged_addresses=dict(addresses) if (addresses := message.tagged_addresses) else _EMPTY,
+        meta=dict(meta) if (meta := message.meta) else _EMPTY,
         create_index=message.create_index,
         modify_index=message.modify_index,
         coordinate=coordinate_from_proto(message.coordinate) if message.HasField("coordinate") else None,
         locality=_locality(message),
     )
+
+
+def _tags(texts: list[str]) -> tuple[str, ...]:
+    """Instances and their checks repeat the same tags. A copy for each would take a sixth of a view's memory."""
+    tags = tuple(texts)
+    return _shared(tags) if tags and len(" ".join(tags)) <= _MAX_SHARED_TAGS else tags
+
+
+@lru_cache(maxsize=1024)
+def _shared(tags: tuple[str, ...]) -> tuple[str, ...]:
+    return tags
 
 
 def service_to_proto(service: Service) -> catalog_pb2.Service:
@@ -145,21 +162,21 @@ def _fill_service(message: catalog_pb2.Service, service: Service) -> None:
 
 def service_from_proto(message: catalog_pb2.Service) -> Service:
     """Converts a service. Without weights, the default weights apply. If the ID is empty, it is the name."""
-    weights = Weights(message.weights.passing, message.weights.warning) if message.HasField("weights") else Weights()
+    weights = Weights(message.weights.passing, message.weights.warning) if message.HasField("weights") else _DEFAULT_WEIGHTS
     ports = tuple(ServicePort(each.name, each.port, each.default) for each in named) if (named := message.ports) else ()
     return Service(
         id=message.id or message.name,
         name=message.name,
         kind=message.kind,
-        tags=tuple(message.tags[:]),
+        tags=_tags(message.tags[:]),
         address=message.address,
         tagged_addresses={tag: ServiceAddress(place.address, place.port) for tag, place in addresses.items()}
         if (addresses := message.tagged_addresses)
-        else {},
-        meta={name: meta[name] for name in meta} if (meta := message.meta) else {},
+        else _EMPTY,
+        meta={name: meta[name] for name in meta} if (meta := message.meta) else _EMPTY,
         port=message.port or default_port(ports),
         socket_path=message.socket_path,
-        weights=weights,
+        weights=_DEFAULT_WEIGHTS if weights == _DEFAULT_WEIGHTS else weights,
         enable_tag_override=message.enable_tag_override,
         proxy=checked_proxy(text) if (text := message.proxy_json) else "",
         connect_native=message.connect_native,
@@ -251,7 +268,7 @@ def check_from_proto(message: catalog_pb2.Check) -> Check:
         output=message.output,
         service_id=message.service_id,
         service_name=message.service_name,
-        service_tags=tuple(message.service_tags[:]),
+        service_tags=_tags(message.service_tags[:]),
         type=message.type,
         definition=definition_from_proto(message.definition) if message.HasField("definition") else NO_DEFINITION,
         create_index=message.create_index,
@@ -279,7 +296,7 @@ def summary_to_proto(summary: ServiceSummary) -> catalog_pb2.ServiceSummary:
 
 
 def summary_from_proto(message: catalog_pb2.ServiceSummary) -> ServiceSummary:
-    return ServiceSummary(message.name, tuple(message.tags), message.instances)
+    return ServiceSummary(message.name, _tags(message.tags[:]), message.instances)
 
 
 def registration_to_proto(registration: Registration) -> catalog_pb2.Registration:
