@@ -39,8 +39,10 @@ MAX_BYTES: Final = 128 * 1024 * 1024
 further part of a topic is published. Whole topics are never refused: their entries only refer to the state, and grow with it."""
 LISTED_BYTES: Final = 500
 """Estimated memory for an entry of a topic with a listing."""
-SWEEP_FEEDS: Final = 2000
-"""Most feeds that one sweep looks at. They take about 5 ms."""
+SWEEP_FEEDS: Final = (200, 2000)
+"""Least and most feeds that one sweep looks at. The most take about 5 ms."""
+SWEEPS: Final = 20
+"""Within these limits, this many sweeps cover all feeds. Otherwise the 5,000 of a preloading DNS would cost half a percent of a core."""
 
 _size: Final = attrgetter("size")
 
@@ -291,8 +293,9 @@ class Publications:
         """Drops publishers that had no watcher for ``KEEP_S``, and counts the bytes again. Many feeds take several calls."""
         self._swept_at = now
         unswept = self._unswept or list(self._feeds)
-        self._unswept = unswept[SWEEP_FEEDS:]
-        for seen in unswept[:SWEEP_FEEDS]:
+        count = min(max(SWEEP_FEEDS[0], len(self._feeds) // SWEEPS), SWEEP_FEEDS[1])
+        self._unswept = unswept[count:]
+        for seen in unswept[:count]:
             if (feed := self._feeds.get(seen)) is None or feed.watched:
                 self._idle_since.pop(seen, None)
             elif now - self._idle_since.setdefault(seen, now) >= KEEP_S:

@@ -20,12 +20,14 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from rostra.catalog.driver.listing import ListForm, Listing
-from rostra.common.model.topics import Entry, Topic
+from rostra.common.model.topics import Entry, Topic, TopicKind
 from rostra.views.view import name_bytes
 
 MAX_RING_DELTAS: Final = 2048
 """Maximum number of deltas in the ring, and of entries whose last change is remembered."""
 MAX_RING_BYTES: Final = 2 * 1024 * 1024
+SERVICE_RING_BYTES: Final = 4096
+"""The ring of a service is limited to this, or to twice its entries. A merged delta serves as well, and preloading watches all services."""
 MAX_DELTA_BYTES: Final = 1024 * 1024
 """Largest delta. A delta has to fit in one message, because a watcher resumes at its index. A larger change is sent as a snapshot, in
 parts."""
@@ -151,7 +153,10 @@ class Publisher(_Watched):
         self._ring_size += len(delta.entries)
         if len(delta.entries) > MAX_DELTA_BYTES:
             self._drop_ring()
-        while len(self._ring) > self._ring_deltas or self._ring_size > self._ring_bytes:
+        ring_bytes = self._ring_bytes
+        if self.topic.kind is TopicKind.SERVICE:
+            ring_bytes = min(ring_bytes, max(SERVICE_RING_BYTES, 2 * self._encoded_size))
+        while len(self._ring) > self._ring_deltas or self._ring_size > ring_bytes:
             dropped = self._ring.pop(0)
             self._ring_size -= len(dropped.entries)
             self._ring_floor = dropped.index
