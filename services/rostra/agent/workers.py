@@ -86,6 +86,7 @@ class DnsWorkers:
         document["addresses"] = {"dns": " ".join(own)}
         document["ports"] = {**ports, "http": -1, "https": -1, "grpc": -1}
         document["dns_config"] = {**document["dns_config"], "workers": 1, "reuse_port": True}
+        document["limits"] = {"max_view_bytes": effective["limits"]["max_view_bytes"]}
         if effective["acl"]["enabled"]:
             document["acl"] = {key: effective["acl"][key] for key in _OF_ACCESS_CONTROL} | {"tokens": {"dns": token}}
         self._document = document

@@ -44,8 +44,8 @@ class NodeNames:
         if nodes is None or not nodes.loaded:
             return None
         entry = nodes.view.get(node.name)
-        if nodes.is_preloaded:  # it stays for an outage; a name that it lacks may be new, or the catalog may hang
-            return None if entry is None else nodes
+        if entry is None and nodes.is_preloaded:  # the name may be new, or the catalog may hang
+            return None
         if entry is None:  # only a current list proves that a name does not exist
             return None if nodes.live_at is None or self._subscriptions.history.awaited else nodes
         if nodes not in self._answered:

@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from rostra.common.model.catalog import ServiceSummary
@@ -33,18 +34,20 @@ log = logging.getLogger("rostra.views")
 
 
 class Preloader(Part):
-    """Pins ordinary subscriptions, and serves no read itself. ``rights`` returns those of the reader, or None while they are unknown."""
+    """Pins ordinary subscriptions, and serves no read itself. ``rights`` returns those of the reader, or None while they are unknown.
+    Nothing is preloaded unless ``is_useful`` returns True."""
 
     name = "preloader"
 
-    def __init__(self, hub: Hub, rights: Callable[[], Rights | None]) -> None:
+    def __init__(self, hub: Hub, rights: Callable[[], Rights | None], is_useful: Callable[[], bool]) -> None:
         self._hub = hub
+        self._is_useful = is_useful
         self._rights = rights
         self._loaded_for: Rights | None = None
         self._pinned: dict[Topic, TopicSubscription] = {}
         self._retry_at: dict[Topic, float] = {}
-        self._complete_at: tuple[int, int] | None = None
-        """The state of the service list for which all views were loaded."""
+        self._loaded_names: list[str] | None = None
+        """The chosen services of the last round that was not interrupted."""
         self._is_over_limit = False
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
@@ -54,8 +57,11 @@ class Preloader(Part):
         IS_BACKGROUND.set(True)
         while True:
             await asyncio.sleep(INTERVAL_S)
-            # Views from a catalog that still replays its log would show an old state when DNS starts to respond.
-            if self._hub.is_connected and (rights := self._rights()) is not None:
+            if not self._is_useful():
+                self._loaded_names = None
+                for topic in tuple(self._pinned):
+                    self._unpin(topic)
+            elif self._hub.is_connected and (rights := self._rights()) is not None:
                 with suppress(RostraError):  # the pins stay, and the next round continues
                     await self._update(rights)
 
@@ -65,13 +71,15 @@ class Preloader(Part):
         await self._load((services, nodes))
         if (listed := self._pinned.get(services)) is None or not listed.loaded:
             return
-        if (state := (listed.view.loads, listed.view.index)) == self._complete_at:
+        names = listed.view.memo("preloaded names", partial(self._choose, listed.view))
+        if names == self._loaded_names:
             return
-        wanted = [Topic(TopicKind.SERVICE, name, services.visible_set) for name in self._choose(listed.view)]
+        self._loaded_names = None
+        wanted = [Topic(TopicKind.SERVICE, name, services.visible_set) for name in names]
         for topic in self._pinned.keys() - {services, nodes, *wanted}:
             self._unpin(topic)
         await self._load(wanted)
-        self._complete_at = state
+        self._loaded_names = names
 
     def _unpin_released(self, rights: Rights) -> None:
         """Forgets the subscriptions that the hub has released. Unless the permissions have changed, it had no room for them."""
@@ -80,7 +88,7 @@ class Preloader(Part):
             self._unpin(released.topic)
             self._retry_at[released.topic] = now + RETRY_S
         if rights is not self._loaded_for or (self._retry_at and now >= next(iter(self._retry_at.values()))):
-            self._loaded_for, self._complete_at = rights, None
+            self._loaded_for, self._loaded_names = rights, None
             self._retry_at.clear()
 
     def _choose(self, services: View) -> list[str]:

@@ -14,7 +14,7 @@ import uvloop
 
 from rostra.agent.config import load
 from rostra.agent.config.effective import as_json
-from rostra.agent.workers import DnsWorkers
+from rostra.agent.workers import PRELOADING, WORKER_VARIABLE, DnsWorkers
 from rostra.common.model.identity import Identity
 from tests.support.waiting import until
 
@@ -27,6 +27,13 @@ async def test_workers_act_for_the_token_of_dns_and_know_no_other(tmp_path: Path
     await workers.start()
     acl = json.loads((tmp_path / "dns-workers.json").read_text())["acl"]
     assert (acl["default_policy"], acl["tokens"]) == ("deny", {"dns": "s3cret"})
+
+
+async def test_workers_get_the_memory_limit_of_views(tmp_path):
+    workers = DnsWorkers(1, Identity("n1", "", "dc1"), tmp_path, [], random.Random(1))
+    workers.configure(json.loads(as_json(load(["-dev", "-hcl=limits { max_view_bytes = 2000000 }"], {}))))
+    await workers.start()
+    assert load(["-dev", f"-config-file={tmp_path / 'dns-workers.json'}"], {}, role="dns").settings.limits.max_view_bytes == 2_000_000
 
 
 def test_starting_a_worker_runs_no_fork_handlers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -56,3 +63,17 @@ async def test_a_configuration_that_could_not_be_written_is_written_later(tmp_pa
         (tmp_path / "dns-workers.json.new").rmdir()
         await until((tmp_path / "dns-workers.json").exists)
         running.cancel()
+
+
+@pytest.mark.parametrize("preloads", [True, False])
+async def test_a_worker_preloads_if_its_parent_does(tmp_path, monkeypatch, preloads):
+    program = tmp_path / "worker"
+    program.write_text(f'#!/bin/sh\necho "${WORKER_VARIABLE}" > {tmp_path}/new && mv {tmp_path}/new {tmp_path}/seen\n')
+    program.chmod(0o700)
+    monkeypatch.setattr(sys, "executable", str(program))
+    workers = DnsWorkers(1, Identity("n1", "", "dc1"), tmp_path, [], random.Random(1), preloads=preloads)
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(workers.run())
+        await until((tmp_path / "seen").exists)
+        running.cancel()
+    assert ((tmp_path / "seen").read_text().strip() == PRELOADING) == preloads

@@ -29,7 +29,8 @@ from rostra.dns.query_runner import QueryRunner
 from rostra.dns.role import DnsRole
 from rostra.errors import ConfigError
 from rostra.v1.dns_pb2_grpc import add_DnsServiceServicer_to_server
-from rostra.views.callers import EVERYBODY
+from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.hub import Hub
 from rostra.views.limited_reader import LimitedReader
 from rostra.views.preloader import Preloader
 
@@ -53,7 +54,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Servi
     handlers.add(add_DnsServiceServicer_to_server, role.servicer)
     has_workers = settings.workers > 1 and any(not address.startswith(UNIX) for address in settings.addresses)
     workers = _build_workers(process) if has_workers else None
-    preloader = Preloader(hub, lambda: hub.callers.rights_now(token()) if has_acl else EVERYBODY) if _preloads(process) else None
+    preloader = _build_preloader(process, hub) if _preloads(process) else None
     return Service(role=role, parts=tuple(filter(None, (role, workers, preloader))), handlers=handlers)
 
 
@@ -63,6 +64,14 @@ def _preloads(process: ProcessContext) -> bool:
         return os.environ[WORKER_VARIABLE] == PRELOADING
     wiring = process.wiring
     return process.identity.server and wiring.is_here("dns") and not wiring.is_here("catalog")
+
+
+def _build_preloader(process: ProcessContext, hub: Hub) -> Preloader:
+    def rights() -> Rights | None:
+        return EVERYBODY if process.tokens is None else hub.callers.rights_now(process.dns_token())
+
+    # Without stale reads, each lookup needs the catalog anyway.
+    return Preloader(hub, rights, is_useful=lambda: process.reloader.loaded.settings.dns.allow_stale)
 
 
 def _settings(process: ProcessContext) -> DnsSettings:

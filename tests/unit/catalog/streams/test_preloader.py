@@ -38,7 +38,8 @@ async def resolve(client, *services):
 async def preloading(*registrations, **settings):
     async with dns_client(**settings) as client:
         await client.write(*registrations)
-        client.preloader = Preloader(client.hub, lambda: client.hub.callers.rights_now(SECRET))
+        client.is_useful = True
+        client.preloader = Preloader(client.hub, lambda: client.hub.callers.rights_now(SECRET), lambda: client.is_useful)
         task = client.agent.tasks.create_task(client.preloader.run())
         await next_round()
         yield client
@@ -174,3 +175,41 @@ async def test_without_allow_stale_no_preloaded_view_answers_in_an_outage():
         assert await resolve(client, "db") == ["10.1.0.1"]
         await client.cut()
         assert (await resolve(client, "db"), await client.node("host1")) == (["SERVFAIL"], "SERVFAIL")
+
+
+@ci
+@in_virtual_time
+async def test_a_reload_ends_and_resumes_the_preloading():
+    async with preloading(instance("db")) as client:
+        for client.is_useful, pins in ((False, 0), (True, 4)):
+            await next_round()
+            assert sum(each.pins for each in client.hub._subscriptions._topics.values()) == pins
+
+
+@ci
+@in_virtual_time
+async def test_preloaded_services_do_not_displace_node_names_that_were_looked_up(monkeypatch):
+    monkeypatch.setattr(dns_agent, "Hub", partial(Hub, limits=HubLimits(view_bytes=50_000)))
+    async with preloading(instance("db")) as client:
+        assert await client.node("host1") == "10.1.0.1"
+        await client.write(*(instance(f"s{number}", output="x" * 1000) for number in range(20)))
+        await next_round()
+        await client.cut()
+        assert await client.node("host1") == "10.1.0.1"
+
+
+@ci
+@in_virtual_time
+async def test_changes_of_preloaded_services_do_not_accumulate_in_the_catalog():
+    async with preloading(instance("db"), instance("db", 2)) as client:
+        for number in range(100):
+            await client.write(instance("db", output=f"{number:04}" * 1000))
+        assert client.role.driver.publications.size < 30_000
+        upstreams = client.agent.upstreams
+        await client.cut()
+        await client.write(Deregistration("host1"))
+        for number in range(5):
+            await client.write(instance("db", 2, output=f"{number:04}" * 1000))
+        client.agent.upstreams = upstreams
+        await asyncio.sleep(10)
+        assert await resolve(client, "db") == ["10.1.0.2"]
