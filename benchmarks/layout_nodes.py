@@ -12,7 +12,7 @@ from typing import Final
 
 from fleet_cluster import PORTS, START_S, memory_mb, processor_s
 from fleet_load import Door
-from http_agents import Program
+from http_agents import NO_CONNECTION_LIMIT, Program
 from row_names import CONTAINERS, ONE_PROCESS, PAIRED, REPLICA, SEPARATE
 
 from tests.support.consul import Agent, is_registered
@@ -55,7 +55,7 @@ def running_node(program: Program, layout: str, directory: Path, network: str) -
                 _create_volume(directory / words[0])
                 flags += [f"-data-dir={directory / words[0]}", "-full-gateway", f"-grpc-addr={host}"]
                 flags += [f"-{role}={host}" for role in ("gossip", "consensus", "catalog")]
-            command = [*program.command, *words, *flags, "-hcl=disable_update_check = true"]
+            command = [*program.command, *words, *flags, "-hcl=disable_update_check = true", f"-hcl={NO_CONNECTION_LIMIT}"]
             process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
             stack.callback(process.kill)
             return Agent(name, host, PORTS, process)

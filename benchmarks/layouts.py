@@ -27,6 +27,8 @@ ROUNDS: Final = 11
 COLD_SERVICES: Final = 1000
 FIRST_COLD: Final = HOT_SERVICES + (ROUNDS + 1) * NEW_NAMES
 SETTLE_S: Final = 2.0
+QUIET_SHARE: Final = 0.05
+"""Of a core."""
 IDLE_S: Final = 30.0
 """An agent reduces its traffic only after some time without requests. So it rests for half of this time before it is measured."""
 
@@ -75,7 +77,7 @@ def _health(number: int) -> Http:
     return _http(f"/v1/health/service/{name}?passing", name)
 
 
-def _new_name(number: int) -> Dns:
+def new_name(number: int) -> Dns:
     return _dns(f"{data.service(HOT_SERVICES + number)}.service", _nodes_of(HOT_SERVICES + number))
 
 
@@ -109,7 +111,7 @@ CASES: Final = (
     Case("members", lambda number: _http("/v1/agent/members", "server"), 1000),
     Case("the agent's services", lambda number: _http("/v1/agent/services", "{"), 1000),
     # These come last, because their services would slow down Consul's node lookups.
-    Case("DNS, new service names", _new_name, NEW_NAMES, new_services=(HOT_SERVICES, NEW_NAMES)),
+    Case("DNS, new service names", new_name, NEW_NAMES, new_services=(HOT_SERVICES, NEW_NAMES)),
     _cold_health(10, FIRST_COLD),
     _cold_health(3, FIRST_COLD + 4 * COLD_SERVICES),
 )
@@ -127,6 +129,15 @@ async def fill(node: Node) -> None:
 async def store_services(node: Node, numbers: range) -> None:
     instances = (operation for each in numbers for host in _nodes_of(each) for operation in data.instance(data.service(each), host))
     await store_all(node.door, data.transactions(instances), 4)
+
+
+async def until_quiet(nodes: Sequence[Node]) -> None:
+    """Waits for the work that follows writes, such as the preloading of DNS."""
+    while True:
+        before_s = [node.cpu_s() for node in nodes]
+        await asyncio.sleep(SETTLE_S)
+        if all(node.cpu_s() - used_s < QUIET_SHARE * SETTLE_S for node, used_s in zip(nodes, before_s, strict=True)):
+            return
 
 
 async def sample(node: Node, case: Case, round_number: int) -> Sample:
@@ -162,7 +173,7 @@ async def compare(layout: str, case: Case, nodes: Sequence[Node], rounds: int) -
     if case.new_services:
         first, count = case.new_services
         await asyncio.gather(*(store_services(node, range(first, first + (rounds + 1) * count)) for node in nodes))
-        await asyncio.sleep(SETTLE_S)
+        await until_quiet(nodes)
     samples: list[list[Sample]] = [[] for _ in nodes]
     for number, which in turns(len(nodes), rounds + 1):
         samples[which].append(await sample(nodes[which], case, number))
