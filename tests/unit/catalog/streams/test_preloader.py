@@ -77,7 +77,6 @@ async def test_views_outlast_idle_time_unread_changes_and_the_limit_of_topics(mo
         client.requests()
         for number in range(10):
             await client.write(instance("s0", output=f"{number}" * 4000))
-        assert client.hub._activity.is_idle
         assert (len(client.hub._subscriptions), client.requests()) == (2 + len(names), []), "only the removed service is released"
         await client.cut()
         assert set(await resolve(client, *names)) == {"10.1.0.1"}
@@ -87,10 +86,12 @@ async def test_views_outlast_idle_time_unread_changes_and_the_limit_of_topics(mo
 @in_virtual_time
 async def test_a_burst_of_registrations_costs_few_passes_and_rest_none(monkeypatch):
     async with preloading(instance("db")) as client:
+        await asyncio.sleep(10)
         passes, choose = [], client.preloader._choose
         monkeypatch.setattr(client.preloader, "_choose", lambda view: passes.append(len(view)) or choose(view))
         for number in range(15):
             await client.write(instance(f"s{number}"))
+        assert client.hub._activity.is_idle, "preloading is no request"
         await asyncio.sleep(10)
         assert (len(passes) <= 3, passes[-1]) == (True, 17)
 
