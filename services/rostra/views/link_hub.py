@@ -30,12 +30,12 @@ log = logging.getLogger("rostra.views")
 
 
 class LinkHub(Hub):
-    """A read-only hub that can be closed. ``home`` is the hub of this datacenter, whose down policy also applies to the link."""
+    """A read-only hub that can be closed. ``own_hub`` is that of this datacenter, whose down policy also applies to the link."""
 
     callers: LinkCallers
 
-    def __init__(self, home: Hub, upstreams: Upstreams, identity: Identity, *, datacenter: str, **options: Any) -> None:
-        self._home = home
+    def __init__(self, own_hub: Hub, upstreams: Upstreams, identity: Identity, *, datacenter: str, **options: Any) -> None:
+        self._own_hub = own_hub
         self._name = datacenter
         self._closed = asyncio.Event()
         super().__init__(upstreams, identity, datacenter=datacenter, down_policy=DownPolicy.KEEP, **options)
@@ -69,7 +69,7 @@ class LinkHub(Hub):
         raise PermissionDenied(f"Permission denied: {self._name} is a link, which is read-only")
 
     def _make_callers(self, datacenter: str, down_policy: DownPolicy | None) -> Callers:
-        return LinkCallers(self._watch_driver.tokens, datacenter, self._home)
+        return LinkCallers(self._watch_driver.tokens, datacenter, self._own_hub)
 
     def _follow_provider(self, stream: WatchStream) -> None:
         self.callers.set_datacenter(stream.server.datacenter)

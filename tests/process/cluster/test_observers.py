@@ -79,6 +79,7 @@ def test_an_edge_writes_and_reads_through_observers_and_moves_on_within_a_second
     assert observed.node.api.get("/v1/catalog/service/db").json()[0]["Node"] == "db-1", "written through an observer"
     eventually(lambda: observed.dns.addresses("db.service.consul") == ["127.0.0.9"], SOON_S, "DNS of the edge")
     assert observed.api.get("/v1/health/service/db").json()
+    eventually(lambda: observed.came_live("snapshot") + observed.came_live("resumed") >= 4, SOON_S, "both lists and services are preloaded")
     first = observed.upstream()
     snapshots = observed.came_live("snapshot")
     calls = {"default": Call("/v1/health/service/db", MOVE_S + BUSY_S, must_succeed=True),

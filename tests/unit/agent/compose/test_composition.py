@@ -59,6 +59,15 @@ async def test_only_the_separate_dns_of_a_server_preloads(monkeypatch, role, is_
     await process.wiring.close()
 
 
+@pytest.mark.parametrize("role", [None, "dns"])
+async def test_the_views_of_other_datacenters_and_links_can_be_built(role):
+    process = process_of(role)
+    views = compose(process).views
+    for make_hub in (views.datacenters._make_hub, views.datacenters._make_link_hub):
+        assert (make_hub("west").home is None) == (views.hub.home is None)
+    await process.wiring.close()
+
+
 async def test_client_facing_parts_are_marked_to_stop_first():
     assert {part.name for part in compose(process_of()).client_facing} == {"dns", "gateway", "watches", "gRPC port"}
 
