@@ -153,6 +153,8 @@ class Operations:
         old.connect(is_connected=fault != "partition")
         copy, starts = old.copy_volume(stays_frozen=fault == "freeze"), old.starts
         own.use(own.create(role, copy))
+        if role == "consensus":  # among three servers, the node serves without it
+            own.logs(own[role], "role API listening")
         own.serves()
         own.register()
         old.process.send(signal.SIGCONT)
