@@ -18,6 +18,7 @@ SOURCE_ROOTS = ("services", "gateway", "proto")
 ROLES = ("gossip", "consensus", "catalog", "dns", "local", "gateway")
 CORES = {
     "common": "access/* filters/* model/* backup/* agent_api/guard agent_api/rules",
+    "agent": "layout/identity_rules",
     "views": "barriers failover preference view",
     "gossip": "wire/* swim/* serf/* core effects",
     "consensus": "core/*",

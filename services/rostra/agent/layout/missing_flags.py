@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from rostra.agent.config.roles import NEEDS, WANTS
 from rostra.agent.context import ProcessContext
 from rostra.agent.housekeeping import next_round
-from rostra.agent.layout.identity import ANSWER_S, WARN_S, advice_to_reach
+from rostra.agent.layout.identity_search import ANSWER_S, WARN_S, advice_to_reach
 from rostra.agent.node.node import Node
 from rostra.agent.node.roster import tcp_address
 from rostra.agent.vitals import PATIENCE_S

@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from rostra.agent.config import load
-from rostra.agent.layout.identity import NodeFacts, usable_facts
+from rostra.agent.layout.identity_file import usable_facts
+from rostra.agent.layout.identity_rules import NodeFacts
 from rostra.common.model.identity import Identity
 
 NODE = Identity("n1", "the-id", "dc1", "10.0.0.1")
