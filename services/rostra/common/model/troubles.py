@@ -21,6 +21,8 @@ NO_SERVER: Final = "no_server"
 LOST_CLUSTER: Final = "lost_cluster"
 """One server reports it, but it is critical at every node of the datacenter."""
 OWN_DIRECTORY: Final = "Check that each service has its own node's data directory"
+FORGET_CLUSTER: Final = "stop the server's services, delete gossip/lan.peers from gossip's data directory, and start them again"
+"""Makes a split server accept the cluster of its Raft log, or a new one. It needs neither a token nor a leader."""
 _WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.")
 
 
@@ -146,7 +148,8 @@ KINDS: Final[Mapping[str, Kind]] = {
         "identity",
         True,
         "The address of one of the node's services leads to another node or cluster, which refuses the calls.",
-        f"Correct that name or address: names must be unique on a shared network. {OWN_DIRECTORY}.",
+        f"Correct that name or address: names must be unique on a shared network. {OWN_DIRECTORY}. If the address is right and "
+        "the server was rebuilt, stop the refused service, delete *.identity from its data directory, and start it again.",
     ),
     "doubled": Kind(
         "identity",
@@ -158,9 +161,11 @@ KINDS: Final[Mapping[str, Kind]] = {
         "identity",
         True,
         "The server remembers a cluster, but consensus has no Raft log. It does not start an empty cluster.",
-        "Give consensus its data directory back, or start the other servers. To start afresh, run rostra leave and start the services "
-        "again; then restore a backup with rostra snapshot restore FILE. In a secure cluster, start all services with empty "
-        "directories instead, and with -init-from BACKUP to restore.",
+        "Give consensus its data directory back, or start the other servers. If no server has the log, first save the catalog's copy "
+        f"with rostra snapshot save -stale FILE. To start afresh, {FORGET_CLUSTER}, on all servers together (rostra leave also works "
+        "without ACLs). Then run rostra snapshot restore FILE. In a secure cluster, copy the backups elsewhere instead: by default, "
+        "they are only in the catalog's data directory. Then start all services with new directories, with -init-from BACKUP and "
+        "-backup-key-file, and without -bootstrap-expect.",
     ),
     "no_member": Kind(
         "identity",
