@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import NoReturn
+from typing import Final, NoReturn
 
 from msgspec.structs import replace
 
@@ -31,9 +32,12 @@ from rostra.common.model.catalog import CONSUL_SERVICE, Deregistration
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.consensus import Configuration, ConsensusClient, RaftMember
 from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.hold_time import HOLD_S
 from rostra.errors import Conflict, NotFound, NotLeader, RostraError
 
 log = logging.getLogger("rostra.catalog")
+
+RETRY_S: Final = 0.1
 
 
 class Members:
@@ -135,16 +139,28 @@ class Members:
         )
 
     async def _leave_raft(self, name: str) -> bool:
-        """Returns whether Raft had the node."""
-        configuration = await self._consensus.get_configuration(from_leader=True)
-        found = [each for each in configuration.members if fold(each.node_name) == fold(name)]
-        _require_quorum(configuration, name)
+        """Returns whether Raft had the node. Raft makes one change at a time, so this waits up to ``HOLD_S`` for one of autopilot."""
+        clock = asyncio.get_running_loop().time
+        deadline, was_member = clock() + HOLD_S, False
+        while True:
+            configuration = await self._consensus.get_configuration(from_leader=True)
+            found = [each for each in configuration.members if fold(each.node_name) == fold(name)]
+            _require_quorum(configuration, name)
+            was_member = was_member or bool(found)
+            try:
+                await self._remove_from_raft(found, configuration)
+                return was_member
+            except Conflict:
+                if clock() >= deadline:
+                    raise
+            await asyncio.sleep(RETRY_S)
+
+    async def _remove_from_raft(self, members: Sequence[RaftMember], configuration: Configuration) -> None:
         index = configuration.index
-        for member in found:
+        for member in members:
             if member.node_id == configuration.leader_id:
                 await self._consensus.transfer_leadership()
             index = await self._consensus.remove(member, only_at_index=index)
-        return bool(found)
 
     def _shown(self, record: Token, failures: Failures) -> AdmittedNode:
         name, known = member_name(record), membership_of(self._store, record)
