@@ -252,6 +252,7 @@ class GetStatusResponse(_message.Message):
     BUILD_FIELD_NUMBER: _builtins.int
     PINNED_CLUSTER_FIELD_NUMBER: _builtins.int
     STAYS_OUT_FIELD_NUMBER: _builtins.int
+    JOINED_CLUSTER_FIELD_NUMBER: _builtins.int
     server: _builtins.bool
     """Whether this node is a server."""
     advertise_address: _builtins.str
@@ -264,6 +265,8 @@ class GetStatusResponse(_message.Message):
     """The start of the ID of the only cluster that this server's services accept; empty: any. Since 0.10."""
     stays_out: _builtins.bool
     """Whether the node left the LAN pool with stays_out, and has not joined it since. Since 0.11."""
+    joined_cluster: _builtins.str
+    """The start of the ID of the cluster that the node has joined, whether it is pinned or not; empty: unknown. Since 0.11."""
     @_builtins.property
     def node(self) -> _common_pb2.NodeIdentity:
         """The node's identity."""
@@ -283,10 +286,11 @@ class GetStatusResponse(_message.Message):
         build: _builtins.str = ...,
         pinned_cluster: _builtins.str = ...,
         stays_out: _builtins.bool = ...,
+        joined_cluster: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "build", b"build", "node", b"node", "pinned_cluster", b"pinned_cluster", "pools", b"pools", "server", b"server", "stays_out", b"stays_out"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "build", b"build", "joined_cluster", b"joined_cluster", "node", b"node", "pinned_cluster", b"pinned_cluster", "pools", b"pools", "server", b"server", "stays_out", b"stays_out"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -684,21 +688,25 @@ class LeaveRequest(_message.Message):
 
     POOL_FIELD_NUMBER: _builtins.int
     STAYS_OUT_FIELD_NUMBER: _builtins.int
+    KEEPS_CLUSTER_FIELD_NUMBER: _builtins.int
     pool: Global___Pool.ValueType
     """Which pool; unspecified: both, at the same time."""
     stays_out: _builtins.bool
     """Stay out at every later start, until told to join, as after "rostra leave". If false, as at Ctrl-C, a server returns at its next
     start. Since 0.11.
     """
+    keeps_cluster: _builtins.bool
+    """The server is still a member of Raft, so it keeps its pinned cluster. Since 0.11."""
     def __init__(
         self,
         *,
         pool: Global___Pool.ValueType = ...,
         stays_out: _builtins.bool = ...,
+        keeps_cluster: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["pool", b"pool", "stays_out", b"stays_out"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keeps_cluster", b"keeps_cluster", "pool", b"pool", "stays_out", b"stays_out"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

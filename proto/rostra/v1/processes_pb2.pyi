@@ -148,6 +148,53 @@ class ListProcessesResponse(_message.Message):
 Global___ListProcessesResponse: _TypeAlias = ListProcessesResponse  # noqa: Y015
 
 @_typing.final
+class GetListRequest(_message.Message):
+    """GetListRequest has no parameters."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetListRequest: _TypeAlias = GetListRequest  # noqa: Y015
+
+@_typing.final
+class GetListResponse(_message.Message):
+    """GetListResponse contains the processes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROCESSES_FIELD_NUMBER: _builtins.int
+    NEW_FOR_MS_FIELD_NUMBER: _builtins.int
+    new_for_ms: _builtins.int
+    """The time since gossip started, if it started without a pinned cluster."""
+    @_builtins.property
+    def processes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeProcess]:
+        """As ListProcessesResponse.processes."""
+
+    def __init__(
+        self,
+        *,
+        processes: _abc.Iterable[Global___NodeProcess] | None = ...,
+        new_for_ms: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_new_for_ms", b"_new_for_ms", "new_for_ms", b"new_for_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_new_for_ms", b"_new_for_ms", "new_for_ms", b"new_for_ms", "processes", b"processes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__new_for_ms: _TypeAlias = _typing.Literal["new_for_ms"]  # noqa: Y015
+    _WhichOneofArgType__new_for_ms: _TypeAlias = _typing.Literal["_new_for_ms", b"_new_for_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__new_for_ms) -> _WhichOneofReturnType__new_for_ms | None: ...
+
+Global___GetListResponse: _TypeAlias = GetListResponse  # noqa: Y015
+
+@_typing.final
 class NodeProcess(_message.Message):
     """NodeProcess describes one process. Unknown fields are empty."""
 
@@ -170,6 +217,7 @@ class NodeProcess(_message.Message):
     DISK_FIELD_NUMBER: _builtins.int
     KEEPS_SECRETS_FIELD_NUMBER: _builtins.int
     SECRETS_EPOCH_FIELD_NUMBER: _builtins.int
+    PINNED_CLUSTER_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Its first role, with a number if several processes have it: "dns", "dns-2"."""
     state: _builtins.str
@@ -198,6 +246,8 @@ class NodeProcess(_message.Message):
     """Whether it fetches the cluster's secrets itself, because it does not share a data directory with gossip."""
     secrets_epoch: _builtins.int
     """The epoch of the secrets that it has fetched and loaded; 0: unknown."""
+    pinned_cluster: _builtins.str
+    """The pinned cluster as the process knows it, if any. Since 0.11."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"gossip", "consensus", "catalog", "local", "dns", "gateway" or "observer"."""
@@ -230,10 +280,11 @@ class NodeProcess(_message.Message):
         disk: Global___ProcessDisk | None = ...,
         keeps_secrets: _builtins.bool = ...,
         secrets_epoch: _builtins.int = ...,
+        pinned_cluster: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "name", b"name", "pid", b"pid", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "name", b"name", "pid", b"pid", "pinned_cluster", b"pinned_cluster", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -126,6 +126,11 @@ class ProcessServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_processes__pb2.RelayRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_processes__pb2.RelayResponse.FromString,
                 _registered_method=True)
+        self.GetList = channel.unary_unary(
+                '/rostra.v1.ProcessService/GetList',
+                request_serializer=rostra_dot_v1_dot_processes__pb2.GetListRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_processes__pb2.GetListResponse.FromString,
+                _registered_method=True)
 
 
 class ProcessServiceServicer(object):
@@ -146,6 +151,13 @@ class ProcessServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetList(self, request, context):
+        """GetList returns the process list to a process that does not report, or not yet. Since 0.11.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ProcessServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -158,6 +170,11 @@ def add_ProcessServiceServicer_to_server(servicer, server):
                     servicer.Relay,
                     request_deserializer=rostra_dot_v1_dot_processes__pb2.RelayRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_processes__pb2.RelayResponse.SerializeToString,
+            ),
+            'GetList': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetList,
+                    request_deserializer=rostra_dot_v1_dot_processes__pb2.GetListRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_processes__pb2.GetListResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -215,6 +232,33 @@ class ProcessService(object):
             '/rostra.v1.ProcessService/Relay',
             rostra_dot_v1_dot_processes__pb2.RelayRequest.SerializeToString,
             rostra_dot_v1_dot_processes__pb2.RelayResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetList(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.ProcessService/GetList',
+            rostra_dot_v1_dot_processes__pb2.GetListRequest.SerializeToString,
+            rostra_dot_v1_dot_processes__pb2.GetListResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -68,6 +68,8 @@ class ProcessServiceStub:
     """Report stays open while a process runs. The process sends its status at least every 2 s, and receives the process list and commands."""
     Relay: _grpc.UnaryStreamMultiCallable[_processes_pb2.RelayRequest, _processes_pb2.RelayResponse]
     """Relay sends a command to all processes except the caller, and returns each result."""
+    GetList: _grpc.UnaryUnaryMultiCallable[_processes_pb2.GetListRequest, _processes_pb2.GetListResponse]
+    """GetList returns the process list to a process that does not report, or not yet. Since 0.11."""
 
 @_typing.type_check_only
 class ProcessServiceAsyncStub(ProcessServiceStub):
@@ -78,6 +80,8 @@ class ProcessServiceAsyncStub(ProcessServiceStub):
     """Report stays open while a process runs. The process sends its status at least every 2 s, and receives the process list and commands."""
     Relay: _aio.UnaryStreamMultiCallable[_processes_pb2.RelayRequest, _processes_pb2.RelayResponse]  # type: ignore[assignment]
     """Relay sends a command to all processes except the caller, and returns each result."""
+    GetList: _aio.UnaryUnaryMultiCallable[_processes_pb2.GetListRequest, _processes_pb2.GetListResponse]  # type: ignore[assignment]
+    """GetList returns the process list to a process that does not report, or not yet. Since 0.11."""
 
 class ProcessServiceServicer(metaclass=_abc_1.ABCMeta):
     """ProcessService is offered by the process with the gossip role, only to the other processes of its node."""
@@ -97,6 +101,14 @@ class ProcessServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_processes_pb2.RelayResponse], _abc.AsyncIterator[_processes_pb2.RelayResponse]]:
         """Relay sends a command to all processes except the caller, and returns each result."""
+
+    @_abc_1.abstractmethod
+    def GetList(
+        self,
+        request: _processes_pb2.GetListRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_processes_pb2.GetListResponse, _abc.Awaitable[_processes_pb2.GetListResponse]]:
+        """GetList returns the process list to a process that does not report, or not yet. Since 0.11."""
 
 def add_ProcessServiceServicer_to_server(servicer: ProcessServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 

@@ -16,7 +16,7 @@ from grpc import aio
 from rostra.agent.config.effective import described
 from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.context import ProcessContext
-from rostra.agent.departure import Consensus, hand_over, pass_on_vote, try_to_leave_raft
+from rostra.agent.departure import Consensus, RemovalRefused, hand_over, leave_raft, pass_on_vote
 from rostra.agent.host import host_facts
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import LAST_ANSWER_S
@@ -34,6 +34,9 @@ from rostra.version import VERSION
 log = logging.getLogger("rostra.agent")
 
 LEAVE_LIMIT_S: Final = 30.0
+STOP_ANYWAY: Final = (
+    "The server keeps serving. To stop it anyway, send SIGTERM to its processes; the cluster may then lose its leader"
+)
 
 
 class Control:
@@ -52,6 +55,8 @@ class Control:
         has_consensus = process.identity.server and process.wiring.reaches("consensus")
         self._consensus = _consensus_at(process.wiring.channel("consensus")) if has_consensus else None
         self._leaving: asyncio.Task[None] | None = None
+        self._is_committed_to_leave = False
+        """Raft can no longer refuse the leave."""
         self._ending: asyncio.Task[None] | None = None
 
     def config_json(self) -> str:
@@ -105,15 +110,20 @@ class Control:
     @property
     def is_leaving(self) -> bool:
         """Whether this process or another one has begun to take the node out of the cluster."""
-        return self._leaving is not None or self.node.own.is_leaving
+        return self._is_committed_to_leave or self.node.own.is_leaving
 
     async def leave(self, *, is_for_all: bool = True) -> None:
         """Leaves the cluster; further calls wait for the first. The process stops shortly after the callers have their answer. With
         ``is_for_all``, the node's other processes stop too, and the node stays out until it is told to join. A signal stops only its
-        own process."""
+        own process, and does so even if Raft refuses to remove the server. With ``is_for_all``, that raises ``RemovalRefused``."""
         if self._leaving is None:
             self._leaving = asyncio.create_task(self._leave(is_for_all), name="leave")
-        await asyncio.shield(self._leaving)
+        try:
+            await asyncio.shield(self._leaving)
+        except RemovalRefused:
+            if is_for_all:
+                raise
+            await self.leave(is_for_all=False)  # the signal came during the attempt of a command
 
     async def stop(self) -> None:
         """Ends the process without leaving the cluster. A leader first transfers its leadership; the process ends even if this fails."""
@@ -143,23 +153,42 @@ class Control:
             alone = await self._is_alone()
             # Without a log there is nothing to drain, and a remaining catalog would remind a restarted gossip of its cluster.
             has_log = all(each.kind != "log_lost" for process in self.node.listed() for each in process.troubles)
-            if self.identity.server and not alone and has_log:
+            is_member = self.identity.server and has_log
+            if is_member and not alone:
                 stay_s = self._process.settings.server.leave_drain_time_s
-            consensus = self._consensus
-            if consensus is None and is_for_all and self.identity.server:
-                consensus = await self._find_consensus()
-            if consensus is not None and not alone:
-                await self._pass_on_vote(consensus)
-                await try_to_leave_raft(consensus, self.identity.id)
+            if is_member and (is_for_all or not alone):
+                is_member = await self._leave_raft(is_for_all)
+            self._is_committed_to_leave = True
             if is_for_all:  # beforehand, because a process with only gossip ends as soon as it has left
                 told = await self.node.order(ProcessOrder(leaving_ms=round(stay_s * 1000)))
                 if told.missed:
                     log.warning("some processes of this node cannot be stopped from here", extra={"processes": told.missed_text})
-            await self._leave_gossip(stays_out=is_for_all)
+            await self._leave_gossip(stays_out=is_for_all, keeps_cluster=is_member)
             if stay_s != LAST_ANSWER_S:
                 log.info("draining: still answering current requests", extra={"seconds": stay_s})
-        finally:  # the process must end even if the cluster could not be left properly
-            self._ending = asyncio.create_task(self._end_after(stay_s, is_for_all), name="end")
+        except RemovalRefused:
+            self._leaving = None
+            raise
+        finally:  # after any other failure, the process must end
+            if self._leaving is not None:
+                self._ending = asyncio.create_task(self._end_after(stay_s, is_for_all), name="end")
+
+    async def _leave_raft(self, is_for_all: bool) -> bool:
+        """Returns whether consensus has confirmed that the server is still a member of Raft."""
+        consensus = self._consensus
+        if consensus is None and is_for_all:
+            consensus = await self._find_consensus()
+        if consensus is None:
+            return False
+        await self._pass_on_vote(consensus)
+        try:
+            return await leave_raft(consensus, self.identity.id)
+        except RostraError as error:
+            if is_for_all and isinstance(error, RemovalRefused):
+                log.warning("the leave has failed: this server keeps serving", extra={"reason": error})
+                raise RemovalRefused(f"Raft has not removed this server: {error}. {STOP_ANYWAY}") from None
+            log.warning("not removed from the raft configuration; the other servers will remove this server", extra={"reason": error})
+            return isinstance(error, RemovalRefused)
 
     async def _find_consensus(self) -> Consensus | None:
         """Finds consensus without ``-consensus``: in the data directory, or in the node's process list."""
@@ -179,10 +208,10 @@ class Control:
         finally:
             self._process.stop()
 
-    async def _leave_gossip(self, *, stays_out: bool) -> None:
+    async def _leave_gossip(self, *, stays_out: bool, keeps_cluster: bool) -> None:
         try:
             async with asyncio.timeout(LEAVE_LIMIT_S):
-                await self._gossip.leave(stays_out=stays_out)
+                await self._gossip.leave(stays_out=stays_out, keeps_cluster=keeps_cluster)
             log.info("left the gossip pools", extra={"node": self.identity.name})
         except (RostraError, TimeoutError) as error:
             log.warning("the gossip pools were not notified; other members will see this node fail", extra={"reason": error})

@@ -8,17 +8,19 @@ take over.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from typing import Final, Protocol
 
 from rostra.common.model.consensus import Configuration, ConsensusStatus, RaftMember
-from rostra.errors import Conflict, NotFound, RostraError, Timeout, Unavailable
+from rostra.errors import Conflict, NotFound, NotLeader, RostraError, Timeout, Unavailable
 
 log = logging.getLogger("rostra.agent")
 
 HANDOVER_S: Final = 15.0
 RETRY_S: Final = 0.1
 STOP_HANDOVER_S: Final = 5.0
+NO_LEADER: Final = "no leader is reachable"
 
 
 class Consensus(Protocol):
@@ -35,40 +37,46 @@ class Consensus(Protocol):
     async def remove(self, member: RaftMember, *, only_at_index: int = 0, timeout_s: float = ...) -> int: ...
 
 
-async def leave_raft(consensus: Consensus, node_id: str) -> None:
-    """Removes this server from the Raft configuration. Raises ``RostraError`` or ``TimeoutError`` if this fails; the other servers then
-    remove it when they see that it has gone."""
-    configuration = await consensus.get_configuration()
-    own = next((member for member in configuration.members if member.node_id == node_id), None)
-    voters = [member for member in configuration.members if member.voter]
-    if own is None:
-        return
-    if own.voter and len(voters) == 1:
-        log.info("the only voter stays in the raft configuration and continues after a restart")
-        return
-    async with asyncio.timeout(HANDOVER_S):
-        while True:
-            try:
-                if (await consensus.get_status()).leadership.is_leader:
-                    log.info("handing over leadership")
-                    leader = await consensus.transfer_leadership()
-                    log.info("leadership handed over", extra={"leader": leader})
-                await consensus.remove(own)
-                log.info("removed from the raft configuration")
-                return
-            except NotFound:
-                return
-            except (Unavailable, Conflict, Timeout) as error:  # the new leader may be slow or may have failed
-                log.debug("not removed yet", extra={"reason": error})
-            await asyncio.sleep(RETRY_S)
+class RemovalRefused(Conflict):
+    """Raft has kept a server as a voter, so its stop could end the quorum. The text is the last reason."""
 
 
-async def try_to_leave_raft(consensus: Consensus, node_id: str) -> None:
-    """Calls ``leave_raft`` and logs a failure instead of raising."""
-    try:
-        await leave_raft(consensus, node_id)
-    except (RostraError, TimeoutError) as error:
-        log.warning("not removed from the raft configuration; the other servers will remove this server", extra={"reason": error})
+async def leave_raft(consensus: Consensus, node_id: str) -> bool:
+    """Removes this server from the Raft configuration, unless it is the only voter. Returns whether it is still a member.
+
+    Raises ``RemovalRefused`` if it still votes after ``HANDOVER_S``, and another ``RostraError`` if its consensus does not respond."""
+    if not (await consensus.get_status()).cluster_id:
+        return False
+    own, reason = None, NO_LEADER
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(HANDOVER_S):
+            while True:
+                try:
+                    members = (await consensus.get_configuration()).members  # each time, because the others may leave too
+                    own = next((member for member in members if member.node_id == node_id), None)
+                    if own is None:
+                        return False
+                    if [member for member in members if member.voter] == [own]:
+                        log.info("the only voter stays in the raft configuration and continues after a restart")
+                        return True
+                    await _remove(consensus, own)
+                    return False
+                except NotFound:
+                    return False
+                except (Unavailable, Conflict, Timeout) as error:  # the new leader may be slow or may have failed
+                    reason = NO_LEADER if isinstance(error, NotLeader) else str(error)
+                    log.debug("not removed yet", extra={"reason": error})
+                await asyncio.sleep(RETRY_S)
+    raise RemovalRefused(reason) if own is not None and own.voter else Unavailable(reason)
+
+
+async def _remove(consensus: Consensus, own: RaftMember) -> None:
+    if (await consensus.get_status()).leadership.is_leader:
+        log.info("handing over leadership")
+        leader = await consensus.transfer_leadership()
+        log.info("leadership handed over", extra={"leader": leader})
+    await consensus.remove(own)
+    log.info("removed from the raft configuration")
 
 
 async def pass_on_vote(consensus: Consensus, node_id: str) -> None:

@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Final
 
 from rostra.common.environment import set_own_variable
@@ -141,3 +142,11 @@ def temporary_socket(kind: socket.SocketKind) -> Iterator[socket.socket]:
         bound = stack.enter_context(socket.socket(socket.AF_UNIX, kind))
         bound.bind(address)
         yield bound
+
+
+def boot_id() -> str:
+    """Returns the ID of this boot of the machine; empty if the system does not tell it."""
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    except OSError:
+        return ""

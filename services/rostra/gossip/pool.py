@@ -148,7 +148,9 @@ class Pool:
         self._takes_over_until = 0.0
         self._is_pinned = config.place is not None and config.place.is_pinned
         known = self._persistence.load_peers() if self._is_pinned else self._known
-        self.pinned_cluster = "" if known.has_left else known.cluster
+        self.pinned_cluster = known.pinned_cluster
+        self._keeps_cluster = False
+        """The server has left the pool, but not Raft."""
         self.stays_out = False
         """An operator has taken this member out of the pool, and it has met no other member since."""
 
@@ -250,6 +252,11 @@ class Pool:
         return self._core.config.address
 
     @property
+    def joined_cluster(self) -> str:
+        """Empty if it is not known."""
+        return self._belonging.cluster if self._belonging is not None else ""
+
+    @property
     def has_others(self) -> bool:
         """Whether another member was heard of, in any status."""
         return self._core.serf.members.has_others
@@ -340,9 +347,10 @@ class Pool:
             raise NotReady(f"the {self.config.pool.upper()} pool is not running") from None
         return await asyncio.gather(*(self._join(address, ignore_old_events) for address in addresses))
 
-    async def leave(self, *, stays_out: bool = False) -> None:
+    async def leave(self, *, stays_out: bool = False, keeps_cluster: bool = False) -> None:
         """Leaves the pool gracefully, so that other members see this one as left. After it returns, ``run`` may be cancelled. With
-        ``stays_out``, no later run returns to the known peers."""
+        ``stays_out``, no later run returns to the known peers. With ``keeps_cluster``, the next run has the same pin."""
+        self._keeps_cluster = keeps_cluster
         self.stays_out |= stays_out
         self._driver.command(self._core.leave)
         await self._left.wait()
@@ -507,8 +515,9 @@ class Pool:
             query_time=self._core.serf.queries.clock.time,
             has_left=self._left.is_set(),
             members=self._unheard | {m.name: host_port(m.address, m.port) for m in others},
-            cluster=self._belonging.cluster if self._belonging is not None else "",
+            cluster=self.joined_cluster,
             stays_out=self.stays_out,
+            keeps_cluster=self._keeps_cluster,
         )
 
     async def _report_refusals(self) -> None:

@@ -64,6 +64,9 @@ class GossipRole:
     def pinned_cluster(self) -> str:
         return self.pools[LAN].pinned_cluster
 
+    def joined_cluster(self) -> str:
+        return self.pools[LAN].joined_cluster
+
     def stays_out(self) -> bool:
         return self.pools[LAN].stays_out
 
@@ -101,14 +104,14 @@ class GossipRole:
         for pool in self.pools.values():
             pool.close()
 
-    async def leave(self, pools: Sequence[str], *, stays_out: bool = False) -> None:
+    async def leave(self, pools: Sequence[str], *, stays_out: bool = False, keeps_cluster: bool = False) -> None:
         """Leaves these pools at the same time. If this ends ``run``, it does so 0.2 s later, so that the caller still gets its response."""
         if self._flood is not None:
             self._flood.cancel()
         there = [name for name in pools if name in self.pools and self.pools[name].ready.is_set()]
         for name in there:
             log.info("leaving the %s pool", name.upper())
-        await asyncio.gather(*(self.pools[name].leave(stays_out=stays_out) for name in there))
+        await asyncio.gather(*(self.pools[name].leave(stays_out=stays_out, keeps_cluster=keeps_cluster) for name in there))
         if LAN in pools and self._ends_with_leave:
             asyncio.get_running_loop().call_later(0.2, self._left.set)
 

@@ -119,6 +119,8 @@ class GossipBackend(Protocol):
 
     def pinned_cluster(self) -> str: ...
 
+    def joined_cluster(self) -> str: ...
+
     def stays_out(self) -> bool: ...
 
     def pool_stats(self, name: str) -> Mapping[str, str]: ...
@@ -127,7 +129,7 @@ class GossipBackend(Protocol):
 
     def port(self, name: str) -> int: ...
 
-    async def leave(self, pools: Sequence[str], *, stays_out: bool) -> None: ...
+    async def leave(self, pools: Sequence[str], *, stays_out: bool, keeps_cluster: bool) -> None: ...
 
     async def force_leave(self, pool: str, name: str, *, prune: bool) -> None: ...
 
@@ -149,6 +151,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
             build=VERSION,
             pinned_cluster=self._gossip.pinned_cluster(),
             stays_out=self._gossip.stays_out(),
+            joined_cluster=self._gossip.joined_cluster(),
             pools=[
                 gossip_pb2.PoolStatus(
                     pool=_POOLS[name],
@@ -222,7 +225,8 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
 
     async def Leave(self, request: gossip_pb2.LeaveRequest, context: Any) -> gossip_pb2.LeaveResponse:
         everywhere = request.pool == gossip_pb2.POOL_UNSPECIFIED
-        await self._gossip.leave(["wan", "lan"] if everywhere else [self._pool(request.pool)[0]], stays_out=request.stays_out)
+        pools = ["wan", "lan"] if everywhere else [self._pool(request.pool)[0]]
+        await self._gossip.leave(pools, stays_out=request.stays_out, keeps_cluster=request.keeps_cluster)
         return gossip_pb2.LeaveResponse()
 
     async def ForceLeave(self, request: gossip_pb2.ForceLeaveRequest, context: Any) -> gossip_pb2.ForceLeaveResponse:

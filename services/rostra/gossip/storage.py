@@ -42,6 +42,13 @@ class KnownPeers(msgspec.Struct, frozen=True):
     members: dict[str, str] = msgspec.field(default_factory=dict)
     cluster: str = ""
     stays_out: bool = False
+    keeps_cluster: bool = False
+    """The server has left the pool, but is still a member of Raft."""
+
+    @property
+    def pinned_cluster(self) -> str:
+        """The only cluster that a split server accepts; empty: any."""
+        return "" if self.has_left and not self.keeps_cluster else self.cluster
 
 
 class _PeersFile(msgspec.Struct):

@@ -16,8 +16,9 @@ from rostra.common.late_writes import LateWrites
 from rostra.common.model.catalog import Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.role_clients.maintenance import MaintenanceClient
+from rostra.common.system import boot_id
 from rostra.errors import BadRequest, RostraError
-from rostra.local.checks.kept_results import KeptResults, boot_id
+from rostra.local.checks.kept_results import KeptResults
 from rostra.local.control_servicer import Agent
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE, Definitions, LocalState
 from rostra.local.credentials import OwnTokens

@@ -1,4 +1,4 @@
-"""A server that stops without leaving hands over first, if it leads and somebody could take over."""
+"""How a server leaves Raft, or hands over before it stops without leaving."""
 
 from __future__ import annotations
 
@@ -6,15 +6,17 @@ import asyncio
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.agent.config import load
 from rostra.agent.control import Control
-from rostra.agent.departure import hand_over, leave_raft
+from rostra.agent.departure import RemovalRefused, hand_over, leave_raft
 from rostra.agent.node.node import Node
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import Configuration, ConsensusStatus, Leadership, RaftMember
-from rostra.errors import NotReady, RostraError, Timeout
-from tests.support.builders import context_for
+from rostra.errors import Conflict, NoLeader, NotReady, RostraError, Timeout
+from tests.support.builders import context_for, own_process
+from tests.support.virtual_time import in_virtual_time
 
 OWN = RaftMember("id-1", "store-1", "n1", "127.0.0.1:8300", True)
 OTHER = RaftMember("id-2", "store-2", "n2", "127.0.0.2:8300", True)
@@ -63,6 +65,41 @@ class SlowToTakeOver(Servers):
         return 7
 
 
+class Refusing(Servers):
+    def __init__(self, *members, refusal=None, cluster="cluster"):
+        super().__init__(*members, leads=False)
+        self.refusal, self.cluster = refusal, cluster
+
+    async def get_status(self, timeout_s=1.0):
+        return ConsensusStatus(self.cluster, "id-1", "store-1", "follower", Leadership(is_leader=False))
+
+    async def remove(self, member, *, only_at_index=0, timeout_s=1.0):
+        if self.refusal is not None:
+            raise self.refusal
+        return 7
+
+
+class Gossip:
+    """Has no other living member."""
+
+    left = None
+
+    async def list_members(self, *arguments):
+        return [OWN], None
+
+    async def leave(self, **options):
+        self.left = options
+
+
+def control_of(consensus):
+    gossip, ended = Gossip(), asyncio.Event()
+    loaded = load(["-server", "-data-dir=data", "-bind=127.0.0.1"], {})
+    process = context_for(loaded, Identity("n1", OWN.node_id, "dc1", server=True), stop=ended.set)
+    control = Control(process, gossip, Node(own_process(loaded.settings), list, None), None)
+    control._consensus = consensus
+    return control, gossip, ended
+
+
 class Broken(Servers):
     """A bug."""
 
@@ -89,6 +126,53 @@ async def test_a_leader_that_leaves_hands_over_again_where_the_first_attempt_too
     servers = SlowToTakeOver(OWN, OTHER)
     await leave_raft(servers, OWN.node_id)
     assert (servers.transfers, servers.removed) == (2, OWN)
+
+
+@pytest.mark.parametrize("refusal", [Conflict("it would lose the quorum"), NoLeader()])
+@in_virtual_time
+async def test_a_refused_leave_fails_changes_nothing_and_can_be_repeated(refusal):
+    control, gossip, ended = control_of(servers := Refusing(OWN, OTHER, refusal=refusal))
+    with pytest.raises(RemovalRefused, match=f"{refusal}.*SIGTERM"):
+        await control.leave()
+    await asyncio.sleep(60)
+    assert (control.is_leaving, gossip.left, ended.is_set()) == (False, None, False)
+    servers.refusal = None
+    await control.leave()
+    await ended.wait()
+
+
+@in_virtual_time
+async def test_a_signal_during_a_refused_leave_stops_the_server():
+    control, gossip, ended = control_of(Refusing(OWN, OTHER, refusal=NoLeader()))
+    command, signal = await asyncio.gather(control.leave(), control.leave(is_for_all=False), return_exceptions=True)
+    await ended.wait()
+    assert (type(command), signal, gossip.left) == (RemovalRefused, None, {"stays_out": False, "keeps_cluster": True})
+
+
+@pytest.mark.parametrize(
+    ("servers", "keeps_cluster"),
+    [
+        (Refusing(OWN), True),
+        (Refusing(OWN, OTHER), False),
+        (Refusing(OTHER), False),
+        (Refusing(cluster=""), False),
+        (Refusing(replace(OWN, voter=False), OTHER, refusal=NoLeader()), False),
+        (Servers(OWN, error=Timeout()), False),
+    ],
+)
+@in_virtual_time
+async def test_a_server_keeps_its_pinned_cluster_only_while_raft_has_it(servers, keeps_cluster):
+    control, gossip, ended = control_of(servers)
+    await control.leave()
+    await ended.wait()
+    assert gossip.left == {"stays_out": True, "keeps_cluster": keeps_cluster}
+
+
+@in_virtual_time
+async def test_the_second_of_two_leaving_servers_stays_as_the_only_voter():
+    servers = Refusing(OWN, OTHER, refusal=Conflict("another membership change is not committed yet"))
+    asyncio.get_running_loop().call_later(1, setattr, servers, "_members", (OWN,))
+    assert await leave_raft(servers, OWN.node_id)
 
 
 @pytest.mark.parametrize("how", ["stop", "leave"])

@@ -40,6 +40,7 @@ ALTERNATIVES: Final[Mapping[str, str]] = {
     "AgentlessService/ReportReplica": "ConsoleService.CountUnrunChecks",
     "AgentlessService/GetVirtualNode": "AgentService.ListLocalServices",
     "RoleService/ListRoles": "NodeService.ListProcesses",
+    "ProcessService/GetList": "NodeService.ListProcesses",
     "ProcessService/Report": "NodeService.ListProcesses",
 }
 

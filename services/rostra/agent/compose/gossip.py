@@ -106,12 +106,21 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
     return tags
 
 
+def awaits_cluster(process: ProcessContext) -> bool:
+    """Whether the server pins its cluster, and starts without a pin."""
+    storage = _storage("lan", process.settings, process.path)
+    return _pins_cluster(process.settings, process.identity) and not (storage is not None and storage.load_peers().pinned_cluster)
+
+
+def _pins_cluster(settings: Settings, identity: Identity) -> bool:
+    """A dev server forgets its log at each restart, and a cluster on etcd is renamed after a rollback."""
+    return identity.server and settings.roles.spans_hosts and not (settings.dev or settings.etcd.is_on)
+
+
 def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfig:
     gossip, join = settings.gossip, settings.join
     networks = within(gossip.lan_allowed_cidrs)
     is_enough = identity.server and settings.server.voters_expected == 1
-    # A dev server forgets its log at each restart, and a cluster on etcd is renamed after a rollback.
-    is_pinned = identity.server and settings.roles.spans_hosts and not (settings.dev or settings.etcd.is_on)
     return PoolConfig(
         pool="lan",
         name=identity.name,
@@ -130,7 +139,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max, may_stay_alone=is_enough),
         storage=_storage("lan", settings, data),
         rejoins_after_leave=join.rejoin_after_leave,
-        place=Place(identity.datacenter, identity.server, is_enough=is_enough, is_pinned=is_pinned),
+        place=Place(identity.datacenter, identity.server, is_enough=is_enough, is_pinned=_pins_cluster(settings, identity)),
     )
 
 

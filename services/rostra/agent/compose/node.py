@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 def build(process: ProcessContext, members: GossipClient) -> NodeLink:
     """Builds the parts that start before the services, and so still report while those stop."""
-    settings, wiring, identity = process.settings, process.wiring, process.identity
+    settings, wiring = process.settings, process.wiring
     address = process.folder.socket(settings.roles.run[0]) if process.folder is not None else ""
     if address and settings.roles.dev_dir:
         address = settings.roles.dev_addr
@@ -45,9 +45,7 @@ def build(process: ProcessContext, members: GossipClient) -> NodeLink:
     parts, handlers = _build_telemetry(process), Handlers()
     first_tags: Mapping[str, Mapping[str, str]] = {}
     if wiring.is_here("gossip"):
-        has_wan = identity.server and settings.ports.serf_wan > 0
-        admits, has_services = settings.admission.issues, partial(_has_services, process)
-        relay = Relay(own, members, process.path, wiring.socket, identity, has_wan=has_wan, admits=admits, has_services=has_services)
+        relay = _build_relay(process, own, members)
         handlers.add(add_ProcessServiceServicer_to_server, relay)
         parts.append(relay)
         node, first_tags = Node(own, relay.processes, wiring.channel("gossip")), relay.first_tags
@@ -66,6 +64,24 @@ class NodeLink(Component, frozen=True, kw_only=True):
     """The gossip tags that announce the node's other processes, by pool."""
     renewal: Service[Renewal] | None
     """Renews the certificate. It must start after gossip."""
+
+
+def _build_relay(process: ProcessContext, own: OwnProcess, members: GossipClient) -> Relay:
+    from rostra.agent.compose.gossip import awaits_cluster  # other processes do not load gossip
+
+    settings, identity = process.settings, process.identity
+    return Relay(
+        own,
+        members,
+        process.path,
+        process.wiring.socket,
+        identity,
+        has_wan=identity.server and settings.ports.serf_wan > 0,
+        admits=settings.admission.issues,
+        has_services=partial(_has_services, process),
+        has_full_gateway=settings.roles.full_gateway,
+        awaits_cluster=awaits_cluster(process),
+    )
 
 
 async def _has_services(process: ProcessContext) -> bool:

@@ -484,6 +484,7 @@ class Roles(Group, frozen=True):
     """Whether the catalogs are those of the servers in the gossip member list. ``catalog`` is then empty."""
     grpc_addr: str
     """TCP address of the role door; empty: only the socket in the data folder, if there is one."""
+    full_gateway: bool
     observer: bool
     servers: tuple[str, ...]
     """Where a replica looks for servers: addresses or names, each with or without the server port."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -16,7 +17,7 @@ from rostra.agent.config import Loaded
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout import identity_rules as rules
 from rostra.agent.layout.identity_rules import Change, Log, NodeFacts
-from rostra.agent.layout.identity_search import AGAIN_S, ANSWER_S, IdentitySearch, described
+from rostra.agent.layout.identity_search import AGAIN_S, ANSWER_S, TO_ACCEPT_LOG, IdentitySearch, described
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
@@ -54,11 +55,15 @@ class NodeIdentity(Part):
         self._is_confirmed = False
         self._checked_failures = -1
         """The link's count of failures when gossip's facts were last final. A new gossip breaks the link."""
+        self._seen_at_s = 0.0
+        """When the confirmed gossip was last heard. It is stored only at a stop or a failure of the link, to save writes."""
 
     async def find(self, configured: Callable[[], Identity]) -> NodeFacts:
         """As ``IdentitySearch.find``."""
         found = await self._search.find(configured)
         self._facts = found.facts
+        if found.is_confirmed:
+            self._search.wrong.reset()
         self._is_confirmed = found.is_confirmed
         self.is_provisional = found.is_provisional
         return found.facts
@@ -66,6 +71,7 @@ class NodeIdentity(Part):
     def follow(self, own: OwnProcess, tokens: AgentTokens | None, servers: ServersByGossip | None, engine: Engine | None) -> None:
         """Sets the sources of the facts to store, once they are built. Raises ``RostraError`` if the log is of another cluster."""
         self._own = own
+        own.pinned_cluster = self.cluster
         self._sources = tokens, servers, engine
         if servers is not None and self._facts.servers:
             servers.recall(self._facts.servers)
@@ -77,37 +83,57 @@ class NodeIdentity(Part):
     async def run(self) -> None:
         """Returns, which stops the process, if the facts have changed."""
         while True:
-            with contextlib.suppress(RostraError):
-                if self._checked_failures != self._own.link_failures and await self._compare_with_gossip() is Change.RESTART:
-                    log.warning("gossip is back, and describes the node differently: this process starts again")
-                    self.has_changed = True
-                    return
+            if self._is_in_contact:
+                self._seen_at_s = self._own.gossip_heard_at_s
+            else:
+                self._facts = replace(self._facts, seen_at_s=max(self._facts.seen_at_s, self._seen_at_s))
+                with contextlib.suppress(RostraError):
+                    await self._compare_with_gossip()
+            if self.has_changed:
+                return
             if self._is_confirmed:
                 self._check_log()
                 await self._store()
             await (next_round() if self._is_confirmed else asyncio.sleep(AGAIN_S))
 
     async def stop(self) -> None:
-        if self._own.is_leaving and self._facts.cluster:
-            self._facts = replace(self._facts, cluster="")
+        if self._facts.cluster and (self._own.is_leaving or self._is_in_contact):
+            cluster = "" if self._own.is_leaving else self._facts.cluster
+            self._facts = replace(self._facts, cluster=cluster, seen_at_s=max(self._facts.seen_at_s, self._own.gossip_heard_at_s))
             await self._store()
 
-    async def _compare_with_gossip(self) -> Change:
-        setup, known, failures = self._search.setup, self._facts, self._own.link_failures
+    @property
+    def _is_in_contact(self) -> bool:
+        return self._checked_failures == self._own.link_failures
+
+    async def _compare_with_gossip(self) -> None:
+        search, known, failures = self._search, self._facts, self._own.link_failures
         if self._is_confirmed:
-            status = await self._search.gossip.get_status(ANSWER_S, without_pools=True)
-            told = replace(known, identity=status.identity, cluster=status.pinned_cluster or known.cluster)
-            is_final = not rules.may_pin_later(setup, known, status.pinned_cluster)
+            status = await search.gossip.get_status(ANSWER_S, without_pools=True)
+            pinned, joined = status.pinned_cluster, status.joined_cluster
+            told = replace(known, identity=status.identity, cluster=pinned or known.cluster, joined_cluster=joined)
+            is_final = not rules.awaits_cluster(search.setup, known, pinned, joined)
         else:
-            told, _ = await self._search.ask()
+            told, _ = await search.ask()
             is_final = False
-        change = rules.while_running(setup, known, told, is_confirmed=self._is_confirmed)
-        if change is Change.ACCEPT:
-            self._facts = replace(known, cluster=told.cluster)
-            self._is_confirmed = True
-            if is_final:
-                self._checked_failures = failures
-        return change
+        survey = await search.survey(known, told)
+        match rules.while_running(search.setup, known, told, search.wrong.elapsed_s or 0, survey, is_confirmed=self._is_confirmed):
+            case Change.ACCEPT:
+                search.wrong.reset()
+                self._facts = replace(known, cluster=told.cluster, joined_cluster=told.joined_cluster or known.joined_cluster)
+                self._is_confirmed = True
+                if is_final:
+                    self._facts = replace(self._facts, seen_at_s=time.time())
+                    self._checked_failures = failures
+            case Change.IGNORE:
+                search.wrong.start()
+            case Change.FOLLOW:
+                log.warning("the server was rebuilt: this process starts again", extra={"was": known.cluster, "is": told.cluster})
+                await self._write(replace(known, cluster=told.cluster))
+                self.has_changed = True
+            case Change.RESTART:
+                log.warning("gossip is back, and describes the node differently: this process starts again")
+                self.has_changed = True
 
     def _check_log(self) -> None:
         if (engine := self._sources[2]) is None:
@@ -115,7 +141,8 @@ class NodeIdentity(Part):
         held = cluster_tag(engine.view.cluster_id)
         match rules.judge_log(held, self._facts.cluster):
             case Log.FOREIGN:
-                raise RostraError(f"the Raft log belongs to cluster {held}, but gossip is {described(self._facts)}. {OWN_DIRECTORY}")
+                problem = f"the Raft log belongs to cluster {held}, but gossip is {described(self._facts)}"
+                raise RostraError(f"{problem}. {OWN_DIRECTORY}. {TO_ACCEPT_LOG}")
             case Log.LOST:
                 troubles.report("log_lost", f"The cluster is {self._facts.cluster}.")
             case Log.FITS:
@@ -129,7 +156,11 @@ class NodeIdentity(Part):
             # The role local gets no servers: only gossip can tell it that its folder is a copy of that of a living node.
             servers=() if servers is None or self._wiring.is_here("local") else servers.living(),
             has_log=engine is not None and bool(engine.view.cluster_id),
+            writer_id=self._own.id,
         )
+        await self._write(facts)
+
+    async def _write(self, facts: NodeFacts) -> None:
         if self._file is not None and facts != self._stored:
             with contextlib.suppress(OSError):  # a full disk must not end the process
                 await on_disk(replace_file, self._file, msgspec.json.encode(facts))

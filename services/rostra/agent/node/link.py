@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import time
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Final
 
@@ -129,6 +130,7 @@ class Link(Part):
         message: ReportResponse
         async for message in call:
             self._silent_s = 0.0
+            self._own.gossip_heard_at_s = time.time()
             for token in readable(message).tokens:
                 async for _ in self._own.outcomes(ProcessOrder(token=token)):
                     pass

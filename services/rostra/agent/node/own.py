@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from rostra.agent.config import Settings
 from rostra.agent.config.addresses.machine import is_unspecified, this_machine
 from rostra.agent.node.metrics import own_metrics
-from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, OBSERVER, ROLES
+from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, listed_roles
 from rostra.agent.process import Role
 from rostra.common.hints import Publishers
 from rostra.common.listening import UNIX
@@ -54,8 +54,7 @@ class OwnProcess:
     ) -> None:
         self.publishers = publishers or Publishers()
         self.id = self.publishers.own_id
-        run = [OBSERVER if role == "catalog" and settings.roles.observer else role for role in settings.roles.run]
-        self.roles = sorted(run, key=ROLES.index)
+        self.roles = listed_roles(settings.roles.run, is_observer=settings.roles.observer)
         self.tokens = tokens
         self.started = asyncio.Event()
         self.shared_metrics_address = ""
@@ -63,7 +62,10 @@ class OwnProcess:
         """Set in a process that fetches the secrets for its own folder."""
         self.waits_for = ""
         """Why the process is of no use yet, although its roles are ready."""
+        self.pinned_cluster: Callable[[], str] = str
         self.link_failures = 0
+        self.gossip_heard_at_s = 0.0
+        """The Unix time of the last message on the link."""
         self.disk: ProcessDisk | None = None
         self.parts: Sequence[Role] = ()
         self._services: Sequence[Role] = ()
@@ -110,6 +112,7 @@ class OwnProcess:
             disk=self.disk,
             advertise_address=self._addresses.advertise,
             advertise_wan_address=self._addresses.advertise_wan,
+            pinned_cluster=self.pinned_cluster(),
         )
         for each in troubles.present():
             process.troubles.add(kind=each.kind, about=each.about, details=each.details)

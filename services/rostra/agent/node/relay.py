@@ -2,7 +2,8 @@
 
 It tells the other nodes in gossip tags if the node lacks its catalog or its local role, which troubles its processes have, and at which
 hosts their ports are. A file remembers the roles of the other processes, so that one which does not start after a power cut is missed too.
-It also has their hosts, or autopilot would move the server at each start of gossip.
+It also has their hosts, or autopilot would move the server at each start of gossip. If local shares the data directory, the file has the
+ID of the machine's boot too, because the results of its checks do not count after a reboot.
 """
 
 from __future__ import annotations
@@ -19,19 +20,19 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from grpc import aio
 
-from rostra.agent.config.roles import CLIENT_ROLES, SERVER_ROLES
+from rostra.agent.config.roles import CLIENT_ROLES, SERVER_ROLES, WITHOUT_DOOR
 from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
 from rostra.agent.node.isolation import Isolation
 from rostra.agent.node.own import OwnProcess
-from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
+from rostra.agent.node.roster import FIRST_REPORT_LOOKS, MAX_DESCRIPTION_BYTES, ROLES, UNCHECKED_LOOKS, Roster, troubles_of
 from rostra.agent.node.sole_roles import RECONNECT_S, SOLE_ROLES, SUCCESSOR
 from rostra.common.beats import next_beat
 from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.identity import Identity
-from rostra.common.model.processes import DOWN_TAG, LOST_LOCAL, ROLES_TAG, ProcessState, RoleProcess, roles_tag
+from rostra.common.model.processes import AWAITS_TAG, DOWN_TAG, LOST_LOCAL, ROLES_TAG, ProcessState, RoleProcess, roles_tag
 from rostra.common.model.troubles import KINDS, NO_SERVER, TROUBLE_TAG, Trouble, trouble_tag
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
@@ -39,16 +40,19 @@ from rostra.common.role_clients.gossip import LAN, WAN, GossipClient
 from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.system import boot_id
 from rostra.common.telemetry import troubles
 from rostra.errors import BadRequest, Conflict, RostraError
 from rostra.v1 import processes_pb2_grpc
 from rostra.v1.agent_pb2 import SetTokenRequest
-from rostra.v1.processes_pb2 import NodeProcess, OrderOutcome, RelayRequest, RelayResponse, ReportResponse
+from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess, OrderOutcome, RelayRequest, RelayResponse, ReportResponse
 
 log = logging.getLogger("rostra.agent")
 
 FILE: Final = "roles.json"
 HOSTS: Final = "hosts"
+BOOT: Final = "boot:"
+"""The prefix of the key with the boot ID. Version 0.10 would reject a text as a value."""
 LOOK_S: Final = 1.0
 REPEAT_AFTER: Final = 2
 """An unchanged list is sent after this many reports, to show that gossip is alive."""
@@ -60,7 +64,7 @@ DOUBLED_S: Final = 3.0
 """A refused process that has not asked again for this long has gone, or was admitted."""
 MAX_UNSENT: Final = 256
 _REPORTED: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
-_OWN_TAGS: Final = (DOWN_TAG, ROLES_TAG, TROUBLE_TAG, *HOST_TAGS.values())
+_OWN_TAGS: Final = (AWAITS_TAG, DOWN_TAG, ROLES_TAG, TROUBLE_TAG, *HOST_TAGS.values())
 
 _Stored: TypeAlias = dict[str, bool | dict[str, Host]]
 """For each role whether it was lacking. Only a split server also has the key ``HOSTS``."""
@@ -122,8 +126,12 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         has_wan: bool = False,
         admits: bool = False,
         has_services: Callable[[], Awaitable[bool]] | None = None,
+        has_full_gateway: bool = False,
+        awaits_cluster: bool = False,
     ) -> None:
-        """``has_services`` returns whether the catalog has services or checks of this node. It may raise ``RostraError``."""
+        """``has_services`` returns whether the catalog has services or checks of this node. It may raise ``RostraError``.
+        ``awaits_cluster``: the server pins its cluster, and has no pin."""
+        self._awaits_cluster = awaits_cluster
         self._has_services = has_services
         self._own = own
         self._gossip = gossip
@@ -132,8 +140,13 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._channel_to = channel_to
         self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         self._stored = _read(folder / FILE) if folder is not None else {}
-        expected = {role: self._stored.get(role) is True for role in self._elsewhere if role in self._stored or role in SERVER_ROLES}
-        self._roster = Roster(own.describe(), expected)
+        self._may_have_forgotten_local = has_full_gateway and "local" in self._elsewhere and not self._stored
+        self._boot_key = next((key for key in self._stored if key.startswith(BOOT)), "")
+        """Empty unless local shares the data directory."""
+        self._local_id = ""
+        """The process that ``_boot_key`` describes."""
+        first_looks = UNCHECKED_LOOKS if self._boot_key or "local" in own.roles else FIRST_REPORT_LOOKS
+        self._roster = Roster(own.describe(), self._expected_roles(), first_looks)
         with_port = [role for role in self._elsewhere if role == "consensus" or (role == "catalog" and admits)]
         hosts = self._stored.get(HOSTS)
         self._hosts = Hosts(identity, with_port, hosts if isinstance(hosts, dict) else {})
@@ -146,6 +159,18 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._order_ids = itertools.count(1)
         self._started_at = self._refused_at = time.monotonic()
 
+    def _expected_roles(self) -> dict[str, bool]:
+        """A new cluster has had no DNS and no gateway. That lets those of the former one follow it (``identity_rules.was_rebuilt``)."""
+        roles = [role for role in self._elsewhere if not (self._awaits_cluster and role in WITHOUT_DOOR)]
+        expected = {role: self._stored.get(role) is True for role in roles if role in self._stored or role in SERVER_ROLES}
+        if "local" in expected and self._boot_key not in ("", BOOT + boot_id()):
+            expected["local"] = True
+        return expected
+
+    @property
+    def _awaits_local(self) -> bool:
+        return self._roster.awaits_local and (self._may_have_forgotten_local or "local" in self._roster.to_expect)
+
     @property
     def first_tags(self) -> dict[str, dict[str, str]]:
         """The tags that gossip must start with, by pool. Otherwise the node would be healthy for a moment, or at another host."""
@@ -155,6 +180,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             lacking.append("consensus")  # it may still vote, but cannot tell that its port reaches no catalog
         if lacking:
             tags[LAN][DOWN_TAG] = ",".join(lacking)
+        if self._awaits_local:
+            tags[LAN][AWAITS_TAG] = "local"
         return tags
 
     def processes(self) -> Sequence[NodeProcess]:
@@ -173,6 +200,10 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 yield message
         if stream.refusal:
             raise Conflict(stream.refusal)
+
+    async def GetList(self, request: GetListRequest, context: Any) -> GetListResponse:  # noqa: N802
+        age_ms = round((time.monotonic() - self._started_at) * 1000) if self._awaits_cluster else None
+        return GetListResponse(processes=self.processes(), new_for_ms=age_ms)
 
     async def Relay(self, request: RelayRequest, context: Any) -> AsyncIterator[RelayResponse]:  # noqa: N802
         kind = request.order.WhichOneof("kind")
@@ -306,13 +337,14 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._roster.report(self._own.describe())
         settled = None  # the state that is stored and announced
         while True:
-            state = (self._roster.version, self._roster.is_unchecked)
+            state = (self._roster.version, self._roster.is_unchecked, self._awaits_local)
             if state != settled:
                 for process in self._roster.processes:
                     if process.id in self._streams and process.state == ProcessState.DOWN.value:
                         self._part_with(process.id, process.reason)
                 self._publish()
                 self._hosts.follow(self._roster.processes)
+                await self._locate_local()
                 is_stored = await self._store()
                 settled = state if await self._announce() and is_stored else None
             # The roster counts looks as seconds, which matters only for other processes.
@@ -366,9 +398,19 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         roles = [RoleProcess(role, ProcessState(each.state)) for each in self._roster.processes for role in each.roles]
         return {ROLES_TAG: roles_tag(roles)}
 
+    async def _locate_local(self) -> None:
+        """Notes whether a newly started local process shares the data directory."""
+        for process in self._roster.processes:
+            is_new = process.id in self._streams and process.id != self._local_id
+            if is_new and "local" in process.roles and process.has_started and self._folder is not None:
+                self._local_id = process.id
+                self._boot_key = BOOT + boot_id() if await on_disk((self._folder / "local.sock").is_socket) else ""
+
     async def _store(self) -> bool:
         """Returns whether the file is up to date."""
         expected: _Stored = {**self._roster.to_expect}
+        if self._boot_key and "local" in expected:
+            expected[self._boot_key] = True
         if self._hosts.by_role:
             expected[HOSTS] = dict(self._hosts.by_role)
         if self._folder is not None and expected != self._stored:

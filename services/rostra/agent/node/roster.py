@@ -28,8 +28,15 @@ SILENT_LOOKS: Final = 10
 """A process that is silent for so long is down."""
 UNCHECKED_LOOKS: Final = 20
 """The node becomes critical if no local role has run for so long. A restart takes less."""
+FIRST_REPORT_LOOKS: Final = 60
+"""The same after gossip's start, if local has another data directory. It may have cached gossip's former address for 30 s."""
 SPARE_LOOKS: Final = 600
 """A process that is down is listed for so long if others have its roles."""
+
+
+def listed_roles(run: Iterable[str], *, is_observer: bool) -> list[str]:
+    """The roles of a process, as the list has them."""
+    return sorted((OBSERVER if role == "catalog" and is_observer else role for role in run), key=ROLES.index)
 
 
 def troubles_of(process: NodeProcess) -> tuple[Trouble, ...]:
@@ -56,14 +63,17 @@ class _Entry(Struct):
 
 
 class Roster:
-    """``expected`` has the roles that the node must have, and for each whether it was lacking when gossip last ran."""
+    """``expected`` has the roles that the node must have, and for each whether it was lacking when gossip last ran.
+    ``first_looks`` is the time for the first report of local."""
 
-    def __init__(self, own: NodeProcess, expected: Mapping[str, bool]) -> None:
+    def __init__(self, own: NodeProcess, expected: Mapping[str, bool], first_looks: int = UNCHECKED_LOOKS) -> None:
         self.version = 0
         """Grows with each change of the list. Free disk space does not count, because it changes constantly."""
         self._own_roles = frozenset(own.roles)
         self._entries: dict[str, _Entry] = {}
-        self._unchecked = UNCHECKED_LOOKS if expected.get("local") else 0
+        self._looks_for_local = 0 if expected.get("local") else first_looks
+        """The looks that remain until the node is unchecked."""
+        self._has_heard_local = False
         self.report(own)
         for role, was_lacking in expected.items():
             self.expect(role, is_down=was_lacking)
@@ -74,8 +84,13 @@ class Roster:
 
     @property
     def is_unchecked(self) -> bool:
-        """Whether no local role has reported for ``UNCHECKED_LOOKS``."""
-        return self._unchecked >= UNCHECKED_LOOKS
+        """Whether no local role has reported in time."""
+        return self._looks_for_local <= 0
+
+    @property
+    def awaits_local(self) -> bool:
+        """Whether no local role has reported since gossip's start, but one still has time."""
+        return not (self._has_heard_local or self.is_unchecked)
 
     @property
     def lacking(self) -> list[str]:
@@ -129,7 +144,8 @@ class Roster:
         self.version += known is None or known.process != process
         self._entries[process.id] = _Entry(process)
         if "local" in process.roles and process.has_started:
-            self._unchecked = 0
+            self._looks_for_local = UNCHECKED_LOOKS
+            self._has_heard_local = True
 
     def end(self, process_id: str, state: ProcessState, reason: str) -> None:
         """Notes that a process is stopped or down, unless that is known."""
@@ -142,7 +158,7 @@ class Roster:
 
     def look(self) -> None:
         """Lets a second pass."""
-        self._unchecked += 1
+        self._looks_for_local -= 1
         for process_id, entry in tuple(self._entries.items()):
             entry.silent += 1
             if entry.silent > SILENT_LOOKS:

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.processes import down_roles
+from rostra.common.model.processes import AWAITS_TAG, down_roles
 from rostra.common.model.runners import RUNNER_CHECK
 from rostra.common.model.servers import CLIENT_ROLE, ROLE_TAG, SERVER_ROLE, consul_service, is_rostra_agent, is_server, tagged_addresses
 from rostra.common.model.troubles import reaches_no_server
@@ -137,7 +137,8 @@ def _alive(store: Store, member: Member, datacenter: str) -> Reconciliation | No
     service = consul_service(int(member.tags["port"])) if is_server(member.tags, datacenter) else None
     is_known = old is not None and (old.name, old.id, old.address) == (node.name, node.id, node.address)
     kind, check = ReconciliationKind.ALIVE, _check(member.name, HealthStatus.PASSING, ALIVE_OUTPUT)
-    if "local" in down_roles(member.tags):
+    stays_critical = AWAITS_TAG in member.tags and _health(store, member.name) is HealthStatus.CRITICAL
+    if stays_critical or "local" in down_roles(member.tags):
         kind, check = ReconciliationKind.UNCHECKED, _check(member.name, HealthStatus.CRITICAL, UNCHECKED_OUTPUT)
     if is_known and _shows(store, check) and (service is None or _has_service(store, member.name, service)):
         return None

@@ -59,6 +59,7 @@ class GossipStatus(Struct, frozen=True):
     pinned_cluster: str = ""
     stays_out: bool = False
     """The node has not joined the LAN pool since ``rostra leave``."""
+    joined_cluster: str = ""
 
 
 class Members(Struct, frozen=True):
@@ -158,7 +159,7 @@ class GossipClient:
             for one in answer.pools
             if one.pool in _POOL_NAMES
         }
-        return GossipStatus(identity, answer.build, pools, answer.pinned_cluster, answer.stays_out)
+        return GossipStatus(identity, answer.build, pools, answer.pinned_cluster, answer.stays_out, answer.joined_cluster)
 
     async def list_members(
         self, pool: str = LAN, status: MemberStatus | None = None, timeout_s: float | None = None, *, name: str = ""
@@ -205,9 +206,13 @@ class GossipClient:
         answer = await answer_of(self._stub.Join(request, timeout=timeout_s))
         return JoinOutcome(answer.joined, {failure.address: failure.reason for failure in answer.failures})
 
-    async def leave(self, pool: str | None = None, timeout_s: float = LEAVE_TIMEOUT_S, *, stays_out: bool = False) -> None:
-        """Leaves the pool (None: both pools). Gossip then stops. With ``stays_out``, no later start returns to the pool automatically."""
-        await answer_of(self._stub.Leave(gossip_pb2.LeaveRequest(pool=_pool(pool), stays_out=stays_out), timeout=timeout_s))
+    async def leave(
+        self, pool: str | None = None, timeout_s: float = LEAVE_TIMEOUT_S, *, stays_out: bool = False, keeps_cluster: bool = False
+    ) -> None:
+        """Leaves the pool (None: both pools). Gossip then stops. With ``stays_out``, no later start returns to the pool automatically.
+        Without ``keeps_cluster``, a server forgets its pinned cluster."""
+        request = gossip_pb2.LeaveRequest(pool=_pool(pool), stays_out=stays_out, keeps_cluster=keeps_cluster)
+        await answer_of(self._stub.Leave(request, timeout=timeout_s))
 
     async def force_leave(self, name: str, prune: bool = False, pool: str = LAN, timeout_s: float = HOLD_S) -> None:
         """Marks a failed member as left."""

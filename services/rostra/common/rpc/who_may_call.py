@@ -354,6 +354,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     "rostra.v1.ProcessService": {
         "Report": Row(None, None, Only(Peer.NODE)),
         "Relay": Row(None, None, Only(Peer.NODE)),
+        "GetList": Row(None, None, Only(Peer.NODE)),
     },
     "rostra.v1.DnsService": {
         "Query": _on_node(Anybody("the agent's token for DNS decides, as on the DNS port"), "GET /dns-query"),

@@ -18,14 +18,6 @@ GRACE_S: Final = 60.0
 """A status expires this long after the check's next run would have been due at the latest."""
 
 
-def boot_id() -> str:
-    """Returns the ID of this boot of the machine; empty if the system does not tell it."""
-    try:
-        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    except OSError:
-        return ""
-
-
 class KeptResults:
     """The files in ``folder``. If it is None, nothing is stored. ``now`` is wall-clock time."""
 

@@ -205,6 +205,7 @@ def _of_the_node() -> Iterator[Sample]:
     yield sample("EventService/WatchEvents", until="")
     yield sample("NodeService/ListProcesses")
     yield sample("RoleService/ListRoles")
+    yield sample("ProcessService/GetList", {})
     yield sample("ProcessService/Report", {"order_id": 1})
     yield sample("ProcessService/Relay", {"order": {"token": {"type": "replication"}}})
     yield sample("DnsService/Query", {"message": DNS_QUESTION})

@@ -3,6 +3,7 @@
 import pytest
 from grpc import aio
 
+from rostra.agent.compose.gossip import pool_configs
 from rostra.agent.config import load
 from rostra.agent.layout.wrong_flags import WrongFlag
 from rostra.common.model.identity import Identity
@@ -12,6 +13,8 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import is_serving
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError
+from rostra.gossip.pool import Pool
+from rostra.gossip.storage import KnownPeers, PoolStorage
 from tests.support.builders import context_for
 from tests.support.ports import free_port
 
@@ -60,3 +63,10 @@ async def test_a_process_exits_if_it_reached_a_stranger_before_it_knew_its_clust
     clusters["caller"] = "ours"
     with pytest.raises(RostraError, match=r"in cluster theirs, but .* in cluster ours"):
         await check._probe()
+
+
+@pytest.mark.parametrize(("has_left", "keeps_cluster", "pinned"), [(False, False, "ours"), (True, False, ""), (True, True, "ours")])
+def test_gossip_forgets_its_cluster_only_if_the_server_has_left_raft_too(has_left, keeps_cluster, pinned, tmp_path):
+    PoolStorage(tmp_path / "gossip", "lan").save_peers(KnownPeers(has_left=has_left, cluster="ours", keeps_cluster=keeps_cluster))
+    loaded = load(["-server", "-gossip=gossip", "-bind=127.0.0.1", f"-data-dir={tmp_path}"], {}, role="gossip")
+    assert Pool(pool_configs(loaded.settings, NODE, tmp_path)[0]).pinned_cluster == pinned

@@ -143,6 +143,20 @@ def test_a_living_node_is_critical_while_it_lacks_its_local_role() -> None:
         assert not decide(book, now)
 
 
+def test_a_gossip_that_awaits_its_local_role_neither_fails_nor_revives_the_node() -> None:
+    assert not decide(settled_book(member("a")), member("a", awaits="local"))
+    book = settled_book(member("a"))
+    for now, status in (
+        (member("a", MemberStatus.FAILED), HealthStatus.CRITICAL),
+        (member("a", awaits="local"), HealthStatus.CRITICAL),
+        (member("a"), HealthStatus.PASSING),
+    ):
+        (change,) = decide(book, now)
+        book.ok(change.command)
+        assert [each.status for each in change.command.checks] == [status]
+        assert not decide(book, now)
+
+
 def test_the_end_of_a_member_does_not_count_against_a_node_that_one_in_another_case_stands_for() -> None:
     living = member("web-1")
     book = settled_book(living)

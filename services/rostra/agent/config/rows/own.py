@@ -24,7 +24,7 @@ ROLES = (
         why="clients of this port have full control of the node, so it is opened only on request"),
     Key(WORKS, "full_gateway", Kind.BOOL, False,
         "As with -dev, rostra gateway also runs local (service registration and health checks), and serves the web console by default.",
-        flags=("full-gateway",)),
+        flags=("full-gateway",), field="roles.full_gateway"),
     Key(WORKS, "observer", Kind.BOOL, False,
         "This catalog only follows the Raft log: it takes no snapshots and never does the leader's work.", flags=("observer",),
         field="roles.observer"),

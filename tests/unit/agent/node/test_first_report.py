@@ -1,0 +1,93 @@
+"""What a new gossip tells the servers until the node's health checker has reported."""
+
+import asyncio
+import socket
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from rostra.agent.node.relay import Relay
+from rostra.common.model.identity import Identity
+from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
+from tests.support.virtual_time import in_virtual_time
+
+from .test_relay import Tags, World, own
+
+AWAITS, DOWN = {"awaits": "local"}, {"down": "local"}
+
+
+@pytest.fixture
+def directory(monkeypatch):
+    async def inline(function, *arguments):
+        return function(*arguments)
+
+    monkeypatch.setattr("rostra.agent.node.relay.on_disk", inline)
+    monkeypatch.setattr("rostra.agent.node.relay.PROBE_S", 3600)
+    with TemporaryDirectory(dir="/tmp") as name:  # short enough for a socket
+        yield Path(name)
+
+
+@asynccontextmanager
+async def gossip(directory, **options):
+    async with AsyncExitStack() as stack:
+        world, tags = World(stack), Tags()
+        relay = Relay(own("gossip"), tags, directory, None, Identity("n1", "id", "dc1"), **options)
+        tags.tags = relay.first_tags["lan"]
+        world.handlers.add(add_ProcessServiceServicer_to_server, relay)
+        await world.run(relay)
+        yield world, relay, tags
+
+
+async def first_run(directory, *roles):
+    async with gossip(directory) as (world, _, tags):
+        assert tags.tags == {}
+        for role in roles:
+            await world.node(own(role))
+        await asyncio.sleep(5)
+
+
+@pytest.mark.parametrize(
+    ("is_shared", "boot", "after_s", "announced"),
+    [
+        (False, "first", 45, AWAITS),
+        (False, "second", 45, AWAITS),
+        (False, "first", 65, DOWN),
+        (True, "first", 15, AWAITS),
+        (True, "first", 25, DOWN),
+        (True, "second", 0, DOWN),
+    ],
+)
+@in_virtual_time
+async def test_the_checker_has_time_for_a_cached_name_but_none_after_a_reboot(directory, monkeypatch, is_shared, boot, after_s, announced):
+    monkeypatch.setattr("rostra.agent.node.relay.boot_id", lambda: "first")
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(directory / ("local.sock" if is_shared else "other.sock")))
+    await first_run(directory, "local")
+    monkeypatch.setattr("rostra.agent.node.relay.boot_id", lambda: boot)
+    async with gossip(directory) as (world, _, tags):
+        await asyncio.sleep(after_s)
+        assert tags.tags == announced
+        await world.node(own("local"))
+        await asyncio.sleep(5)
+        assert tags.tags == {}
+    async with gossip(directory) as (_, _, tags):
+        assert tags.tags == AWAITS
+
+
+@in_virtual_time
+async def test_a_gossip_that_lost_its_directory_awaits_a_full_gateway_but_does_not_require_it(directory):
+    async with gossip(directory, has_full_gateway=True) as (_, _, tags):
+        await asyncio.sleep(55)
+        assert tags.tags == AWAITS
+        await asyncio.sleep(10)
+        assert tags.tags == {}
+
+
+@pytest.mark.parametrize(("awaits_cluster", "roles"), [(False, ["gossip", "local", "dns"]), (True, ["gossip", "local"])])
+@in_virtual_time
+async def test_a_new_cluster_has_had_no_dns(directory, awaits_cluster, roles):
+    await first_run(directory, "local", "dns")
+    async with gossip(directory, awaits_cluster=awaits_cluster) as (_, relay, _):
+        assert [each.name for each in relay.processes()] == roles
