@@ -13,7 +13,7 @@ LIMIT_S = 900
 MARKS = [pytest.mark.process, pytest.mark.timeout(LIMIT_S + 20), pytest.mark.interop("unshare", "ip")]
 
 
-def play(folder, mode, steps, module="steps"):
+def play(folder, mode, steps, module="recoveries"):
     if subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("namespaces of our own are not allowed here")
     with TemporaryDirectory(dir="/tmp") as volumes:  # short enough for socket paths

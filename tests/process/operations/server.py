@@ -6,6 +6,8 @@ from contextlib import suppress
 from functools import partial
 
 import dns.exception
+import dns.message
+import dns.query
 import httpx
 
 from tests.support.waiting import eventually
@@ -72,6 +74,12 @@ class Server:
     def resolve(self, name):
         return Resolver(self["dns"].address, 8600).addresses(f"{name}.consul", within_s=1)
 
+    def glance(self, name):
+        """As ``resolve``, for a condition that is tried again. A query is lost while DNS starts, so its timeout is not stretched."""
+        query = dns.message.make_query(f"{name}.consul.", "A", flags=0)
+        response = dns.query.udp(query, self["dns"].address, port=8600, timeout=1)
+        return sorted(item.to_text() for rrset in response.answer for item in rrset)
+
     def until(self, condition, what):
         """Waits, and meanwhile accepts only true responses and refusals."""
 
@@ -91,7 +99,7 @@ class Server:
             if self.registered_at and found.is_success and [each["CreateIndex"] for each in found.json()] != [self.registered_at]:
                 raise WrongAnswer(f"the registration was removed: {found.text}")
         with suppress(OSError, dns.exception.Timeout):
-            if self.resolve("foreign.service" if self.data == "own" else "own.service"):
+            if self.glance("foreign.service" if self.data == "own" else "own.service"):
                 raise WrongAnswer("DNS has an instance of another cluster")
 
     def status_says(self, code, *patterns):
@@ -131,7 +139,7 @@ class Server:
 
         def shows(states):
             checks = [each["Status"] for each in self.ask(f"health/checks/{name}").json()]
-            assert (found := (checks, self.resolve(f"{name}.service"))) == (states, [address] * (states == ["passing"])), found
+            assert (found := (checks, self.glance(f"{name}.service"))) == (states, [address] * (states == ["passing"])), found
             return True
 
         for path, body, states in (

@@ -5,6 +5,7 @@ import re
 import signal
 import sys
 import time
+import uuid
 from pathlib import Path
 
 from ..deploy.previous import commit_of, prepared_version
@@ -31,6 +32,11 @@ class Operations:
             settings["ROSTRA_BOOTSTRAP_EXPECT"] = "1"
         if self.is_secure:
             self._create_secrets()
+        self.has_acls = "acl" in mode
+        if self.has_acls:
+            self.token = str(uuid.uuid4())
+            settings |= {"ROSTRA_ACL_ENABLED": "true", "ROSTRA_ACL_DEFAULT_POLICY": "deny"}
+            settings |= {"ROSTRA_ACL_TOKENS_AGENT": self.token, "ROSTRA_ACL_TOKENS_DNS": self.token}
         if "etcd" in mode:
             etcd.NETWORK = OUTSIDE.removesuffix(".1")
             self.etcd = etcd.Etcd(new_volume(), 1)
@@ -39,6 +45,18 @@ class Operations:
         program = prepared_version(commit_of("0.9.0")) if mode == "released" else None
         self.servers = [self._add_server(number + 1, settings, program) for number in range(int(settings["ROSTRA_BOOTSTRAP_EXPECT"]))]
         self.own = self.servers[0]
+        self._bootstrap_acls()
+
+    def _bootstrap_acls(self):
+        """Gives a new cluster the token that the services are configured with."""
+        own = self.own
+
+        def is_done():
+            own.ask("acl/bootstrap", "PUT", {"BootstrapSecret": self.token})  # an earlier attempt may have succeeded
+            return own.ask("acl/token/self").is_success
+
+        if self.has_acls:
+            own.until(is_done, "the first token")
 
     def _create_secrets(self):
         run, secrets = prepared_rostra().run, self.engine.logs / "work/secrets"
@@ -226,7 +244,7 @@ class Procedures(Operations):
         self._stop([own])
         for role in FIVE[1:]:
             own.replace(role)
-        own.until(lambda: own.ask("kv/own?raw").text == own.value and own.resolve("own.service"), "the services run without gossip")
+        own.until(lambda: own.ask("kv/own?raw").text == own.value and own.glance("own.service"), "the services run without gossip")
         own.replace("gossip")
 
     def other_catalog(self):
@@ -249,30 +267,6 @@ class Procedures(Operations):
         self._stop(self.servers)
         self.own.value = self.own.registered_at = None
         self._start(self.servers, empty=FIVE)
-
-    def restore(self):
-        """Follows the advice of ``status`` after all Raft logs are lost."""
-        own, value = self.own, self.own.value
-        if self.is_secure:
-            own.run("snapshot", "save", "backup").check_returncode()
-        self._stop(self.servers, ["consensus"])
-        self._start(self.servers, empty=FIVE)
-        own.status_says(2, "rostra leave", "-init-from BACKUP")
-        own.value = own.registered_at = None
-        if self.is_secure:
-            self._stop(self.servers)
-            settings = {"ROSTRA_INIT_FROM": "backup", "ROSTRA_BACKUP_KEY_FILE": "secrets/backup.key", "ROSTRA_BOOTSTRAP_EXPECT": "0"}
-            self._start([own], empty=FIVE, settings=settings | {"ROSTRA_SERVER": "true"})
-            own.logs(own["catalog"], "the catalog has the backup")
-            self._start(self.servers, empty=FIVE)
-        else:
-            own.run("snapshot", "save", "-stale", "backup").check_returncode()  # the catalog has kept its state
-            for server in self.servers:
-                server.status_says(2, "rostra leave")
-                server.run("leave").check_returncode()
-            own.until(lambda: own.ask("kv/own").status_code == 404, "an empty cluster")
-            own.until(lambda: own.run("snapshot", "restore", "backup").returncode == 0, "the restore")
-        own.value = value
 
     def power_cut(self):
         """The first server keeps its bootstrap setting while two others join. It then returns first, without its log."""
@@ -316,7 +310,7 @@ class Procedures(Operations):
         own.until(lambda: own.ask("kv/own?raw").text == value, "the renamed cluster")
 
 
-def main(operator_class=Procedures):
+def main(operator_class):
     logs, mode, *steps = sys.argv[1:]
     engine, began = Engine(Path(logs)), time.monotonic()
     try:

@@ -41,8 +41,16 @@ FIXED = [
     "one: linearizable unused_successor, double gossip, returns gossip",
     "three: linearizable double consensus succeeds, linearizable returns consensus, linearizable returns consensus freeze",
     "released: upgrade, upgrade 0.9.0",
-    "three: lose consensus, other_catalog, quorum_loss, restore",
+    "three: lose consensus, other_catalog, quorum_loss, restore, restore leave",
     "secure: move gossip, lose consensus, restore",
+    "one: rebuild running, rebuild late, second_dns_of_rebuilt_server",
+    "acl one: rebuild running, restore, restore reboot, real_volume_returns",
+    "three: rebuild running, critical_node_waits_for_checker, refused_leave",
+    "one: names_lead_to_copy, renamed_client, without_local",
+    "one: restore leave, restore leave_without_consensus, healthy_leave, real_volume_returns",
+    "secure one: new_node_key, healthy_leave, forgotten gateway, restore",
+    "one: cached_gossip_name, slow_replacement gateway, forgotten gateway",
+    "one: forgotten consensus, rollback gateway",
     pytest.param("etcd: move gossip, double consensus, etcd_rollback", marks=pytest.mark.interop("etcd")),
 ]
 
