@@ -115,6 +115,16 @@ def test_a_member_in_another_case_or_with_the_same_id_is_named_by_the_first(seed
     assert pool.told("first") == [True, False]
 
 
+def test_a_copy_that_returns_immediately_with_its_own_id_is_no_namesake_any_more(seed: int) -> None:
+    pool = Pool(seed)
+    pool.agent("second", "copy", "1")
+    pool.run(30)
+    pool.crash("second")
+    pool.agent("second", "copy", "2", incarnation=60)
+    pool.run(30)
+    assert pool.told("first") == [True, False]
+
+
 @pytest.mark.parametrize(("end", "node_id", "within_s"), [("leave", "2", 8), ("crash", "1", 15), ("crash", "2", 45)])
 def test_the_second_takes_over_when_the_first_is_gone(seed: int, end: str, node_id: str, within_s: float) -> None:
     pool = Pool(seed)

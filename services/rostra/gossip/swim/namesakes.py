@@ -78,12 +78,15 @@ class Namesakes:
 
     def on_joined(self, node: Node) -> None:
         """Begins to watch a member that has another name in the pool, but would be this node in the catalog."""
-        local = self._membership.local
-        if node.name == local.name or len(self._relatives) >= CLAIMS_MAX:
-            return
-        own_id, its_id = decode_tags(local.meta).get("id"), decode_tags(node.meta).get("id")
-        if own_id and its_id and (own_id == its_id or node.name.lower() == local.name.lower()):
+        if len(self._relatives) < CLAIMS_MAX and self._is_relative(node):
             self._relatives.add(Place(node.name, node.address))
+
+    def _is_relative(self, node: Node) -> bool:
+        local = self._membership.local
+        if node.name == local.name:
+            return False
+        own_id, its_id = decode_tags(local.meta).get("id"), decode_tags(node.meta).get("id")
+        return bool(own_id and its_id) and (own_id == its_id or node.name.lower() == local.name.lower())
 
     def on_ack(self, ack: Ack, now: float) -> bool:
         """Returns whether the ack answers one of these pings."""
@@ -132,7 +135,9 @@ class Namesakes:
         for rival, watch in self._watches.items():
             if watch.rounds - watch.answered_in >= 2 * _SILENT_ROUNDS or self._leaves_to_servers(rival, watch):
                 membership.drop_claim(rival)
-        self._relatives = {each for each in self._relatives if self._living(each.name) == each}
+        self._relatives = {
+            each for each in self._relatives if self._living(each.name) == each and self._is_relative(membership.nodes[each.name])
+        }
         rivals = dict.fromkeys((*membership.claims, *sorted(self._relatives)))
         for rival in [each for each in self._watches if each not in rivals]:
             watch = self._watches.pop(rival)
