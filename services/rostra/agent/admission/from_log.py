@@ -85,7 +85,7 @@ class LogReader:
         if first_secrets is None and not await self.has_log():
             raise RostraError(
                 f"etcd has no log at {self._log.prefix}, but the cluster has begun: check the endpoints and the prefix. If etcd has lost "
-                "the log, stop all servers, and restore from a backup"
+                "the log, save a running server's copy with rostra snapshot save -stale FILE, stop all servers, and restore from a backup"
             )
         return await self._following(find)
 

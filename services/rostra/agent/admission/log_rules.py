@@ -39,7 +39,7 @@ def require_unused(store: Store, saved: Heritage) -> None:
     if secrets is None or secrets.authority != saved.authority or has_begun(store):
         raise Conflict(
             "it has a cluster already, and a backup bootstraps a new one. To join that cluster, start with its cluster.json. To replace "
-            "it, stop its servers and delete the prefix"
+            "it, stop its servers and choose another etcd.prefix"
         )
 
 

@@ -38,7 +38,7 @@ log = logging.getLogger("rostra.agent")
 MENDED: Final = "a damaged file was replaced"
 ADMIN_ADVICE: Final = (
     "copy it from where you keep the management token. If there is no other copy, create a new one "
-    "(docs/guides/operate/access-control.md), or delete the file"
+    "(docs/guides/operate/access-control.md), or move the file away"
 )
 
 

@@ -144,7 +144,7 @@ class FormerLog:
             raise ConfigError([f"{problem}. To move the catalog to etcd, set etcd.first_index ({GUIDE})"])
         kept = self._folder / FORMER
         if kept.exists():
-            raise RostraError(f"{kept} is there already: remove it, or {former}")
+            raise RostraError(f"{kept} is there already: move it out of the data directory")
         former.rename(kept)
         sync_folder(self._folder)
         log.warning("the log is now on etcd; the former Raft log is not used", extra={"kept": kept})

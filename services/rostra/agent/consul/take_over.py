@@ -121,7 +121,8 @@ def require_unchanged(own: Path) -> None:
         if not digests and (own / RECEIPT).exists() and not (own / RECEIPT).read_bytes().endswith(b"}"):
             problem = f"{own / RECEIPT} is damaged, so it is unknown whether Consul has run on {own.parent} since rostra took it over"
         raise RostraError(
-            f"{problem}. To move from Consul again, remove {own}. To continue with rostra's data, remove {own.parent / 'serf'} ({GUIDE})"
+            f"{problem}. To move from Consul again, move {own} away: it has all of rostra's data. To continue with rostra's data, remove "
+            f"{own.parent / 'serf'} ({GUIDE})"
         )
 
 

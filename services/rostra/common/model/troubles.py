@@ -23,6 +23,10 @@ LOST_CLUSTER: Final = "lost_cluster"
 OWN_DIRECTORY: Final = "Check that each service has its own node's data directory"
 FORGET_CLUSTER: Final = "stop the server's services, delete gossip/lan.peers from gossip's data directory, and start them again"
 """Makes a split server accept the cluster of its Raft log, or a new one. It needs neither a token nor a leader."""
+_SECOND_MACHINE: Final = (
+    "Give the second machine its own -node name. If its data directory is a copy, keep it, and start that machine as a new node in a new "
+    "directory. Then register its services again."
+)
 _WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.")
 
 
@@ -123,13 +127,13 @@ KINDS: Final[Mapping[str, Kind]] = {
         "identity",
         True,
         "Another live machine has this node's name or ID, so this node writes nothing to the catalog.",
-        "Give the second machine its own -node name. If its data directory is a copy, empty it.",
+        _SECOND_MACHINE,
     ),
     "namesake": Kind(
         "identity",
         False,
         "A second machine claims the name or the ID of a live node.",
-        "Give the second machine its own -node name. If its data directory is a copy, empty it.",
+        _SECOND_MACHINE,
     ),
     "stranger": Kind(
         "identity",
@@ -141,7 +145,8 @@ KINDS: Final[Mapping[str, Kind]] = {
         "identity",
         True,
         "The gossip pool, or the log in etcd, has servers of two clusters.",
-        "Stop the server that does not belong here. To let it join, empty its data directory and start it without -bootstrap. On etcd, "
+        "Stop the server that does not belong here, and keep its data directory: it may have the only copy of its cluster's data. To let "
+        "it join, start it with a new directory and without -bootstrap; in a secure cluster, with cluster.json or an invitation. On etcd, "
         "give each cluster its own etcd.prefix, and the servers of one cluster the same gossip key and -retry-join.",
     ),
     "wrong_service": Kind(
@@ -171,8 +176,8 @@ KINDS: Final[Mapping[str, Kind]] = {
         "identity",
         True,
         "The servers refuse this node: it was removed, or its credential has expired.",
-        "If the node belongs to this cluster, stop the agent, remove the folder admission from its data directory, and start it with a "
-        "new invitation.",
+        "If the node belongs to this cluster, stop the agent, move the folder admission out of its data directory (on a server, "
+        "consensus too), and start it with a new invitation.",
     ),
     LOST_CLUSTER: Kind(
         "identity",
@@ -187,7 +192,7 @@ KINDS: Final[Mapping[str, Kind]] = {
         True,
         "The servers have begun a new cluster, which does not know this node. Nobody has removed it.",
         "Keep this node's data directory unchanged. On a server, run rostra snapshot restore FILE with the last backup of the lost "
-        "cluster: the node then rejoins automatically. If the new cluster is intended, admit the node again, as the status guide "
+        "cluster: the node then rejoins automatically. If the new cluster is intended, admit the node again, as the recovery guide "
         "describes.",
     ),
     "change_waits": Kind(
@@ -252,7 +257,9 @@ KINDS: Final[Mapping[str, Kind]] = {
         "progress",
         True,
         "etcd has lost entries that the server has seen: it was restored from an older backup, or emptied. The server has stopped.",
-        "To continue with the data in etcd, delete the key cluster below the prefix. If etcd is empty, restore it, or restart one server.",
+        "First save the server's newer copy with rostra snapshot save -stale FILE. To continue with the data in etcd, delete the key "
+        "cluster below the prefix. If etcd is empty, restore it, or restart one server. To get the newer data back, then run rostra "
+        "snapshot restore FILE.",
     ),
     "etcd_silent": Kind(
         "progress",

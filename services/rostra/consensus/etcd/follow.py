@@ -178,13 +178,13 @@ class Follower:
         held, cluster = self.state.log, self.state.keys.cluster.decode()
         if error.is_empty:
             reason = "was emptied"
-            remedy = "restore a backup, or restart a server to start with an empty catalog"
+            remedy = "restore a backup of etcd, or restart a server to start with an empty catalog"
         else:
             reason = "was restored from an older backup"
             remedy = f"to continue with the data in etcd, delete the key {cluster}; every catalog then restarts from there"
         problem = (
             f"etcd no longer has entry {held.last_index} of term {held.last_term}: it {reason}. Nothing is written or read until an "
-            f"administrator intervenes: {remedy}"
+            f"administrator intervenes: {remedy}. First save this server's newer copy with rostra snapshot save -stale FILE"
         )
         if problem != self._problem:
             self._problem = problem
