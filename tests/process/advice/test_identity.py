@@ -87,6 +87,7 @@ def test_a_removed_node_is_admitted_again_with_its_services(secure, as_server):
     move_away(node.data / "admission")
     if as_server:
         assert "on a server, consensus too" in said
+        assert "belongs to a cluster already" in node.start(*secure.joining(as_server=True)).refusal()
         move_away(node.data / "consensus")
     offers(node.start(*secure.joining(as_server=as_server)).serves(), "web")
     eventually(lambda: ("node" in server.voters()) == as_server, SOON_S)

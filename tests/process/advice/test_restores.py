@@ -73,6 +73,24 @@ def test_the_only_server_replaces_its_corrupt_credentials_and_restores_a_backup(
     secure.has_data(server, client)
 
 
+def test_a_server_of_init_recovers_from_nothing_but_its_own_directory(secure):
+    """Its only backups, its management token and its CA are all there."""
+    server, backups = secure.server, secure.server.data / "backups"
+    secure.site.token = server.start("-server", "-init").admin_token
+    server.serves().cli("kv", "put", "kept", secure.value)
+    backup = scheduled_backup(secure, backups)
+    zero(stop(server).data / "consensus" / "log.mdb")
+    move_away(*re.findall(r"Move the folder (\S+) away", server.start().refusal()))
+    server.start().serves().cli("snapshot", "restore", str(backup))
+    secure.has_data(server)
+
+    zero(stop(server).data / "admission" / "node.json")
+    move_away(*re.findall(r"move the folders (\S+) and (\S+) away", server.start().refusal())[0])
+    assert "which stays as it is: use an empty directory" in server.start("-server", f"-init-from={backup}").refusal()
+    use_new_directory(server)
+    secure.has_data(server.start())
+
+
 def test_a_backup_without_the_ca_is_restored_into_a_new_cluster(secure):
     server = secure.start()
     plain = secure.save("-plain")
