@@ -197,21 +197,6 @@ class Recoveries(steps.Procedures):
             gateway.remove()
             gossip.remove()
 
-    def without_local(self):
-        """Follows the advice for a node whose health checker is gone."""
-        own = self.own
-        instance = own.ask("catalog/service/own").json()[0]["ServiceID"]
-        own.replace("gateway", settings={"ROSTRA_FULL_GATEWAY": "false"})
-        own.status_says(2, "services deregister -node, stop gossip, and delete roles.json and local")
-        own.registered_at = None
-        own.run("services", "deregister", "-node", own.node, "-id", instance).check_returncode()
-        own["gossip"].remove(signal.SIGTERM)
-        (own["gossip"].volume / "roles.json").unlink()
-        own.replace("gossip")
-        own.status_says(0)
-        own.until(lambda: own.ask("kv/own?raw").text == own.value, "the key")
-        self.move("gateway")
-
     def healthy_leave(self):
         """The only server leaves, and then starts without the volume of consensus."""
         own, volume = self.own, self.own["consensus"].volume

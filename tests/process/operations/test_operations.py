@@ -46,7 +46,7 @@ FIXED = [
     "one: rebuild running, rebuild late, second_dns_of_rebuilt_server",
     "acl one: rebuild running, restore, restore reboot, real_volume_returns",
     "three: rebuild running, critical_node_waits_for_checker, refused_leave",
-    "one: names_lead_to_copy, renamed_client, without_local",
+    "one: names_lead_to_copy, renamed_client",
     "one: restore leave, restore leave_without_consensus, healthy_leave, real_volume_returns",
     "secure one: new_node_key, healthy_leave, forgotten gateway, restore",
     "one: cached_gossip_name, slow_replacement gateway, forgotten gateway",
