@@ -34,9 +34,7 @@ from rostra.version import VERSION
 log = logging.getLogger("rostra.agent")
 
 LEAVE_LIMIT_S: Final = 30.0
-STOP_ANYWAY: Final = (
-    "The server keeps serving. To stop it anyway, send SIGTERM to its processes; the cluster may then lose its leader"
-)
+STOP_ANYWAY: Final = "The server keeps serving. To stop it anyway, send SIGTERM to its processes; the cluster may then lose its leader"
 
 
 class Control:

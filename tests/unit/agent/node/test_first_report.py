@@ -13,7 +13,7 @@ from rostra.common.model.identity import Identity
 from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
 from tests.support.virtual_time import in_virtual_time
 
-from .test_relay import Tags, World, own
+from .small_node import Tags, World, own
 
 AWAITS, DOWN = {"awaits": "local"}, {"down": "local"}
 
