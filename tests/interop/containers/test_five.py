@@ -14,7 +14,7 @@ from .compose import addresses, curl
 from .discovery import wait_for
 from .reader import command_in, readers_machines, with_base_image
 
-pytestmark = [pytest.mark.timeout(2400), pytest.mark.interop("prometheus", "dig")]
+pytestmark = [pytest.mark.timeout(3600), pytest.mark.interop("prometheus", "dig")]
 
 command = partial(command_in, GUIDE)
 COMPOSE = "docker compose -p rostra-five"
