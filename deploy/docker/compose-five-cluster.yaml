@@ -2,7 +2,7 @@
 x-service: &service
   environment:
     ROSTRA_BOOTSTRAP_EXPECT: ${ROSTRA_BOOTSTRAP_EXPECT?the number of servers} # empty to bootstrap from a backup
-    ROSTRA_RETRY_JOIN: ${ROSTRA_RETRY_JOIN?the addresses of all servers} # to bootstrap from a backup: only the others, if any
+    ROSTRA_RETRY_JOIN: ${ROSTRA_RETRY_JOIN:?the addresses of all servers}
     ROSTRA_NODE_NAME: ${ROSTRA_NODE_NAME:?the name of this server}
     ROSTRA_ADVERTISE_ADDR: ${ROSTRA_ADVERTISE_ADDR:?the address at which other machines reach this one}
     # The rest are passed on only if they are set, in the shell or else in .env.

@@ -43,6 +43,7 @@ def test_the_guide_leads_from_one_machine_to_a_secure_cluster():
         backups_go_to_the_host(first)
         the_open_cluster_returns(machines[:3])
         the_open_cluster_shrinks(machines[:3])
+        the_only_server_starts_afresh(first)
 
 
 def one_server_starts(machine):
@@ -210,6 +211,15 @@ def the_open_cluster_shrinks(servers):
         servers[count].type(command("--restart no"))
         assert voters(first) == [f"{each.address}:8300" for each in servers[:count]]
     one_server_remains(first)
+
+
+def the_only_server_starts_afresh(server):
+    server.type("docker compose rm --stop --force consensus; docker volume rm rostra-five_consensus; docker compose up --detach")
+    wait_for("the status advises a restore", lambda: "lan.peers" in server.type("! rostra status"))
+    server.type("rostra snapshot save -stale last.snap")
+    server.type(command_in(GUIDE.with_name("recovery.md"), "lan.peers"))
+    wait_for("the backup is restored", lambda: server.type("rostra snapshot restore last.snap"))
+    assert server.type("rostra kv get b") == "alone"
 
 
 def one_server_remains(server, token=""):

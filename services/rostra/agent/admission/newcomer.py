@@ -24,6 +24,7 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.invitation import Invite
 from rostra.common.admission.node_key import token_of
 from rostra.common.client_tls import client_context
+from rostra.common.model.addresses import host_port
 from rostra.common.part import Part
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 
@@ -219,5 +220,7 @@ async def any_server(settings: Settings, environment: Environment) -> str:
         return address
 
     own = await own_ports(settings)
+    if settings.admission.node_key:  # containers share their machine's address, where the catalog's port is published
+        own.append(host_port(settings.addresses.advertise, settings.ports.admission))
     others = [each for each in await admission_addresses(settings) if each not in own]
     return next(filter(None, await asyncio.gather(*map(answering, others))), "")
