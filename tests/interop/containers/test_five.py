@@ -217,7 +217,7 @@ def the_only_server_starts_afresh(server):
     server.type("docker compose rm --stop --force consensus; docker volume rm rostra-five_consensus; docker compose up --detach")
     wait_for("the status advises a restore", lambda: "lan.peers" in server.type("! rostra status"))
     server.type("rostra snapshot save -stale last.snap")
-    server.type(command_in(GUIDE.with_name("recovery.md"), "lan.peers"))
+    server.type(command("lan.peers"))
     wait_for("the backup is restored", lambda: server.type("rostra snapshot restore last.snap"))
     assert server.type("rostra kv get b") == "alone"
 

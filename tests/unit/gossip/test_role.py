@@ -184,7 +184,7 @@ async def test_who_has_left_the_wan_pool_is_not_brought_back(nodes: Nodes) -> No
 
 async def test_both_pools_are_left_at_the_same_time(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
     node, together = await nodes.start("n1"), asyncio.Barrier(2)
-    monkeypatch.setattr(Pool, "leave", lambda _, stays_out: together.wait())
+    monkeypatch.setattr(Pool, "leave", lambda _, **options: together.wait())
     async with asyncio.timeout(60):
         await node.client.leave()
 

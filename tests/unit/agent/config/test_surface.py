@@ -300,7 +300,7 @@ def test_each_variable_and_each_flag_belongs_to_one_setting() -> None:
 def test_each_row_that_works_is_read_by_somebody() -> None:
     by_family = {f"advertise_addr{wan}_{family}" for wan in ("", "_wan") for family in ("ipv4", "ipv6")}
     used_while_loading = by_family | {path for path in TLS if not path.startswith(SECTIONS_OF_TLS)}
-    used_while_loading |= {*OLD_NAMES, *OLD_CONSOLE_NAMES, "acl_datacenter", "audit.sink", "watches", "full_gateway"}
+    used_while_loading |= {*OLD_NAMES, *OLD_CONSOLE_NAMES, "acl_datacenter", "audit.sink", "watches"}
     used_while_loading |= {"http_config.read_timeout", "http_config.read_header_timeout", "limits.http_max_request_body_size"}
     used_while_loading |= {"invite_file", "node_key_file", "auto_encrypt.tls", "auto_encrypt.allow_tls", "tls.grpc.use_auto_cert"}
     used_while_loading -= {path for path in used_while_loading if SETTINGS[path].support is not Support.WORKS}
