@@ -16,7 +16,7 @@ from typing import Final
 from rostra.catalog import metrics
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
-from rostra.catalog.cluster.reconcile import Reconciliation, ends_first, reconcile, reconcile_missing
+from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, ends_first, reconcile, reconcile_missing
 from rostra.catalog.core.restore import PATIENCE_NS
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
@@ -189,14 +189,18 @@ class LeaderLoop:
 
     async def _confirmed(self, changes: Sequence[Reconciliation]) -> list[Reconciliation]:
         """Returns the changes without the failures that another server disputes."""
-        # A living member with the name of a missing node is another machine, and the other servers list it too.
-        names = [each.member for each in changes if each.kind.needs_confirmation and not self._is_alive(each.member)]
+        names = [each.member for each in changes if self._needs_confirmation(each)]
         disputed: set[str] = set()
         for first in range(0, len(names), MAX_CONFIRMED):
             disputed |= await self._disputed(names[first : first + MAX_CONFIRMED])
-        disputed.update(filter(self._is_alive, names))  # they have returned during the request
+        disputed.update(filter(self._is_alive, names))  # they have returned since the comparison
         self._postponed |= disputed
         return [each for each in changes if each.member not in disputed]
+
+    def _needs_confirmation(self, change: Reconciliation) -> bool:
+        # A living member with the name of a missing node is another machine, and the other servers list it too.
+        is_replaced = change.kind is ReconciliationKind.MISSING and self._is_alive(change.member)
+        return change.kind.needs_confirmation and not is_replaced
 
     def _is_alive(self, name: str) -> bool:
         member = self._members.members.get(name)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 
 import pytest
@@ -146,3 +147,20 @@ async def test_a_disputed_failure_reaches_the_catalog_only_after_the_other_serve
     assert health(near, "c") is HealthStatus.PASSING
     near.consensus.disputed.clear()
     await near.until(lambda: health(near, "c") is HealthStatus.CRITICAL)
+
+
+async def test_members_that_return_while_their_disputed_failures_are_compared_never_turn_critical(near: World) -> None:
+    ids = {f"c{number}": f"{number:08}{ID_1[8:]}" for number in range(8)}
+    near.consensus.lead(1, here=True)
+    for name, node_id in ids.items():
+        near.gossip.change(member(name, id=node_id))
+    await near.until(lambda: all(health(near, name) is HealthStatus.PASSING for name in ids))
+    checks = [book(near).check(name, "serfHealth") for name in ids]
+    near.consensus.disputed = set(ids)
+    for status, last in ((MemberStatus.FAILED, member("x", id=ID_2)), (MemberStatus.ALIVE, member("y", id=ID_3))):
+        for name, node_id in ids.items():
+            near.gossip.change(member(name, status, id=node_id))
+            await asyncio.sleep(0)
+        near.gossip.change(last)
+        await near.until(lambda name=last.name: health(near, name) is HealthStatus.PASSING)
+    assert [book(near).check(name, "serfHealth") for name in ids] == checks
