@@ -139,8 +139,9 @@ def due_changes(seen: Situation, settings: AutopilotConfiguration) -> Iterator[C
             yield Change(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
     yield from _found_by_gossip(seen)
     yield from _dev_voter(seen)
-    # A stable learner gets its chance of a promotion before any member is removed.
-    awaits_learner = any(store_of(learner) in seen.stable_since and learner not in ready for learner in candidates)
+    # A stable learner gets its chance of a promotion before any member is removed. The wait is limited: it may never catch up.
+    stable_for_s = [seen.now - seen.stable_since[store] for store in map(store_of, candidates) if store in seen.stable_since]
+    awaits_learner = any(seconds < settings.server_stabilization_time_s for seconds in stable_for_s)
     if seen.settled and not awaits_learner:
         yield from _removals(seen, settings)
 

@@ -135,6 +135,16 @@ def test_nobody_is_removed_before_gossip_has_settled_or_while_a_learner_catches_
     assert decided([*members, learner], [*servers, server("5")], stable={("5", "first"): NOW}) is None
 
 
+@pytest.mark.parametrize("status", [MemberStatus.LEFT, MemberStatus.FAILED])
+def test_a_learner_that_never_catches_up_delays_a_removal_only_for_the_stabilization_time(status: MemberStatus) -> None:
+    members = [*THREE, raft("4", contact_ms=LOST), raft("5", voter=False, match=0)]
+    servers = [*ALL, server("4", status), server("5")]
+    assert decided(members, servers, stable={("5", "first"): NOW - 9}) is None
+    change = decided(members, servers, stable={("5", "first"): NOW - 10})
+    assert change is not None
+    assert (change.kind, change.member.node_id) == (ChangeKind.REMOVE, "4")
+
+
 def test_the_leader_is_never_removed() -> None:
     assert decided([raft("1", contact_ms=LOST), raft("2")], [server("1", MemberStatus.LEFT), server("2")]) is None
 
