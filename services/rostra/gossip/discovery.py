@@ -122,7 +122,8 @@ class PoolDiscovery:
             if await self._around.servers_change_within(wait_s if self._around.lacks_servers else None):
                 pause_s = 0.0
             elif self._around.lacks_servers:
-                problems = await join_once(addresses, self._join, self._pool, self._rng)
+                join = partial(self._join, ignore_old_events=not self._around.has_others)
+                problems = await join_once(addresses, join, self._pool, self._rng)
                 self._around.attempted(not problems)
                 if problems:
                     _log.warning("no server is alive, and the join failed", extra={"pool": self._pool, "error": problems})

@@ -137,6 +137,18 @@ async def test_thousands_of_members_without_a_server_make_few_attempts_together(
         member.cancel()
 
 
+@pytest.mark.parametrize("was_in_pool", [True, False])
+@in_virtual_time
+async def test_a_member_that_finds_its_servers_again_asks_for_the_events_that_it_missed(was_in_pool: bool) -> None:
+    network = Network("server")
+    network.has_others = was_in_pool
+    keeping = asyncio.create_task(network.discovery().keep_servers(DiscoverySettings((), (), RetryJoin(["server"]), 30.0)))
+    await asyncio.sleep(10)
+    keeping.cancel()
+    assert not network.lacks_servers
+    assert bool(network.told_of_old_events) is was_in_pool
+
+
 async def test_many_known_peers_are_tried_a_few_at_once() -> None:
     network = Network("p19")
     peers = [f"p{number}" for number in range(20)]
