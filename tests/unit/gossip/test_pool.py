@@ -118,6 +118,28 @@ async def test_events_and_queries_reach_the_other_side(pools: Pools) -> None:
     assert ack.responder == "b"
 
 
+@pytest.mark.ci
+async def test_a_member_that_restarts_twice_gets_the_next_event_and_query_and_no_old_event(pools: Pools, tmp_path: Path) -> None:
+    a, b = await pools.pair()
+    storage, port = PoolStorage(tmp_path, "lan"), free_port()
+    c = await pools.start("c", storage=storage, bind_port=port)
+    await c.join([str(a.address), str(b.address)])
+    with b.watch_user_events() as at_b, c.watch_user_events() as at_c:
+        a.user_event("old", b"")
+        await anext(at_b)
+        await anext(at_c)
+    for _ in range(2):
+        await pools.stop(c)
+        storage.save_peers(structs.replace(storage.load_peers(), addresses=()))  # it returns through b alone
+        c = await pools.start("c", storage=storage, bind_port=port)
+    with c.watch_user_events() as events:
+        await c.join([str(b.address)], ignore_old_events=False)
+        a.user_event("new", b"")
+        async with asyncio.timeout(60):
+            assert (await anext(events)).name == "new"
+    assert (await anext(a.query(QueryRequest("load", wants_acks=True, only=["c"])))).responder == "c"
+
+
 async def test_a_query_ends_when_its_time_is_over(pools: Pools) -> None:
     a = await pools.start("a")
     run = a.query(QueryRequest("load", timeout_s=0.01))
@@ -262,7 +284,7 @@ async def test_known_peers_that_do_not_answer_are_not_forgotten(pools: Pools, tm
     pool = await pools.start("a", storage=storage)
     await pools.stop(pool)
     assert storage.load_peers().addresses == (peer,)
-    assert storage.load_peers().event_time == 7 + 1
+    assert storage.load_peers().event_time == 7
 
 
 async def test_a_disk_that_takes_nothing_is_no_reason_to_leave_the_pool(pools: Pools, tmp_path: Path) -> None:

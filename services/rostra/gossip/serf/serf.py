@@ -121,9 +121,10 @@ class SerfLayer:
         """Restores the clocks of the last run, so that its events are not delivered again, its queries are not answered again, and its
         intents are not repeated."""
         self.members.clock.witness(member_time)
-        self.events.clock.witness(event_time)
+        # These are the next unused times. A clock ahead of the pool would make the next run ignore new events and queries.
+        self.events.clock.witness(event_time - 1)
         self.events.ignore_before(event_time)
-        self.queries.clock.witness(query_time)
+        self.queries.clock.witness(query_time - 1)
         self.queries.ignore_before(query_time)
 
     # Events of memberlist's layer
