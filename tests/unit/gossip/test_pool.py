@@ -163,6 +163,12 @@ async def test_keys_are_rotated_and_kept(pools: Pools, tmp_path: Path) -> None:
     assert again.keys == (new,)  # the file wins over the configuration
 
 
+async def test_a_key_query_for_some_members_may_name_its_sender(pools: Pools) -> None:
+    a, _ = await pools.pair(keys=[bytes(16)])
+    result = await a.list_keys(only=["a", "b"])
+    assert (result.responses, dict(result.errors)) == (2, {})
+
+
 async def test_a_key_for_some_members_reaches_no_other(pools: Pools) -> None:
     old, new = bytes(16), bytes(32)
     a, b = await pools.pair(keys=[old])

@@ -261,7 +261,7 @@ class SerfLayer:
         query = self.queries.ask(request, self._membership.local.address, self._name, request.timeout_s or default_s, now)
         payload = encode_serf(query)
         if request.only:
-            self.queries.receive(query)
+            self.queries.clock.witness(query.ltime)
             self._direct += [DirectMessage(address, payload) for address in map(self.members.address, request.only) if address is not None]
         else:
             self._on_query(query, payload)
