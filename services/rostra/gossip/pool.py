@@ -386,6 +386,8 @@ class Pool:
 
     def query(self, request: QueryRequest) -> QueryRun:
         """Sends a query to every member. Iterate over the result for the responses."""
+        if self._core.is_finished:  # its timers have stopped, so the query would never end
+            raise NotReady(f"this node has left the {self.config.pool.upper()} pool")
         key = self._driver.command(lambda now: self._core.ask(request, now))
         run = self._asked[key] = QueryRun()
         return run

@@ -147,6 +147,13 @@ async def test_a_query_ends_when_its_time_is_over(pools: Pools) -> None:
     assert [answer async for answer in run] == []
 
 
+async def test_a_member_that_has_left_refuses_to_send_a_query(pools: Pools) -> None:
+    a = await pools.start("a")
+    await a.leave()
+    with pytest.raises(NotReady, match="has left the LAN pool"):
+        a.query(QueryRequest("load"))
+
+
 async def test_keys_are_rotated_and_kept(pools: Pools, tmp_path: Path) -> None:
     old, new = bytes(16), bytes(32)
     storage = PoolStorage(tmp_path, "lan")
