@@ -183,6 +183,16 @@ def test_of_two_copies_a_server_gives_the_name_to_that_at_the_address_in_its_cat
     assert not server.changes(MemberChangeKind.FAILED)
 
 
+def test_watchers_are_told_when_a_name_passes_between_copies_with_equal_tags(seed: int) -> None:
+    pool = Pool(seed)
+    pool.agent("original", "web", "1", incarnation=5)
+    pool.run(2)
+    server = pool.processes["server"]
+    server.core.prefer("web", "1", pool.address("original").host, pool.now)
+    pool.settle(server)
+    assert server.changes(MemberChangeKind.UPDATED) == [(pool.now, "web")]
+
+
 def test_a_server_gives_the_name_to_the_node_of_its_catalog_if_that_is_alive(seed: int) -> None:
     pool = Pool(seed)
     pool.agent("original", "web", "2", incarnation=5)

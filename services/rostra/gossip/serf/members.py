@@ -158,8 +158,9 @@ class SerfMembers:
         self._put(node, MemberStatus.ALIVE, known.member.status_ltime, now, kind)
 
     def on_updated(self, node: Node, *, tell: bool) -> None:
-        """Handles new data of a living member. ``tell``: report it as a change; False if only the incarnation is new."""
+        """Handles new data of a living member. ``tell``: report it as a change; a new address is always reported."""
         if (known := self._records.get(node.name)) is not None:
+            tell = tell or node.address != known.address
             self._put(node, known.member.status, known.member.status_ltime, known.since, MemberChangeKind.UPDATED if tell else None)
 
     def on_gone(self, node: Node, now: float) -> None:
