@@ -248,8 +248,6 @@ class SerfMembers:
         expired = [record for record in self._not_alive.values() if self._is_expired(record, now)]
         for record in expired:
             self._erase(record)
-        for name in [name for name in self._prune_after if self._is_back(name)]:
-            del self._prune_after[name]
         return [record.member.name for record in expired]
 
     def choose_failed(self) -> Address | None:
@@ -309,10 +307,6 @@ class SerfMembers:
         record = self._not_alive.get(name)
         return record is not None and record.member.status in _GONE
 
-    def _is_back(self, name: str) -> bool:
-        record = self._records.get(name)
-        return record is None or record.member.status is MemberStatus.ALIVE
-
     def _put(self, node: Node, status: MemberStatus, ltime: int, since: float, kind: MemberChangeKind | None) -> None:
         tags, address = decode_tags(node.meta), node.address
         member = Member(node.name, address.host, address.port, tags, status, node.incarnation, ltime, *node.versions)
@@ -328,6 +322,7 @@ class SerfMembers:
         self._records[member.name] = record
         if member.status is MemberStatus.ALIVE:
             self._not_alive.pop(member.name, None)
+            self._prune_after.pop(member.name, None)
         else:
             self._not_alive[member.name] = record
         if former is None or former.member.status_ltime != member.status_ltime:

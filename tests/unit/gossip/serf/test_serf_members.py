@@ -228,6 +228,14 @@ def test_prune_is_off_when_the_member_came_back(met: Bench) -> None:
     assert met.reap(50.0) == []
 
 
+def test_a_member_that_fails_soon_after_it_refuted_a_prune_is_kept(met: Bench) -> None:
+    met.leave(5, now=20.0, prune=True)
+    met.join(6, now=21.0)
+    met.on_gone(replace(NODE, state=NodeState.DEAD), 29.0)
+    assert met.reap(30.0) == []
+    assert met.status() is MemberStatus.FAILED
+
+
 def test_who_says_to_be_leaving_and_lives_on_is_alive_after_all(met: Bench) -> None:
     met.leave(5, now=20.0)
     met.reap(46.0)
