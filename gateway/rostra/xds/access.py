@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.views.callers import Callers
 from rostra.views.limited_reader import LimitedReader
@@ -30,8 +31,15 @@ class Access:
         if rights is None:
             return ""
         caller = rights.caller
-        if not caller.allows(Resource.SERVICE, Level.READ, service):
+        if not caller.allows(Resource.SERVICE, Level.READ, service) and not _reads_another_spelling(caller, service):
             return caller.refusal(Resource.SERVICE, Level.READ, service)
         if caller.permissions[Resource.NODE].highest().level < Level.READ and not caller.allows(Resource.NODE, Level.READ):
             return caller.refusal(Resource.NODE, Level.READ)
         return ""
+
+
+def _reads_another_spelling(caller: Caller, service: str) -> bool:
+    """Whether a rule allows reading this lowercase name in another letter case. Lookups ignore case, but rules do not."""
+    scope = caller.permissions[Resource.SERVICE]
+    names = (rule.name for rule in scope.rules_below("") if rule.level >= Level.READ and service.startswith(rule.name.lower()))
+    return any(scope.allows(name + service.removeprefix(name.lower()), Level.READ) for name in names)

@@ -1,0 +1,32 @@
+"""When a service without visible instances is an error, and when it is an empty list."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.permissions import Permissions, Policy
+from rostra.common.access.rules import Rule
+from rostra.xds.access import Access
+
+
+def refusal(levels: dict[str, Level]) -> str:
+    """Returns the refusal for ``web``. A name that ends with ``*`` is a prefix."""
+    rules = [Rule(Resource.SERVICE, name.rstrip("*"), name.endswith("*"), level) for name, level in levels.items()]
+    policy = Policy("p", [*rules, Rule(Resource.NODE, "", is_prefix=True, level=Level.READ)])
+    rights = SimpleNamespace(caller=Caller("a", Permissions([policy], datacenter="dc1", default=Level.DENY)))
+    return Access(None, SimpleNamespace(rights_now=lambda token: rights), str).refusal("", "web")
+
+
+@pytest.mark.parametrize("name", ["web", "Web", "WE*", "*"])
+def test_a_token_that_can_read_one_spelling_gets_the_empty_list(name: str) -> None:
+    assert not refusal({name: Level.READ})
+
+
+@pytest.mark.parametrize(
+    "levels",
+    [{}, {"We": Level.READ}, {"Webs*": Level.READ}, {"*": Level.READ, "web": Level.DENY}, {"W*": Level.READ, "Web": Level.DENY}],
+)
+def test_other_tokens_get_an_error(levels: dict[str, Level]) -> None:
+    assert "service:read" in refusal(levels)
