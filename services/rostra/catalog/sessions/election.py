@@ -21,7 +21,7 @@ from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb
 from rostra.common.model.sessions import DestroySession, Session
 from rostra.common.model.topics import key_topic
 from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.errors import Conflict, NotFound, RostraError
+from rostra.errors import BadRequest, Conflict, NotFound, RostraError
 
 TRY_AGAIN_S: Final = 0.25
 """Pause after a lock was refused although nobody holds it, or after a request failed."""
@@ -151,6 +151,8 @@ class Candidate:
         """Runs beside ``run``, which must tell the end of the lead in time, however long a write takes."""
         try:
             await self._write(KeyOperation(KeyVerb.LOCK, self._key, self._value, session=self._session.id))
+        except BadRequest as error:  # a retry cannot succeed
+            self.leave(error if self._session.id in self._driver.state.store.sessions else self._session_ended())
         except RostraError:  # a lock delay, another candidate was faster, or there is no leader
             await asyncio.sleep(TRY_AGAIN_S)
         self._locking = None

@@ -355,3 +355,17 @@ async def test_an_election_with_an_invalid_ttl_is_refused(near: World, ttl: str)
     await call.write(sessions_pb2.ElectRequest(key=b"leader", session={"ttl": ttl}))
     with pytest.raises(aio.AioRpcError, match="Invalid Session TTL"):
         await call.read()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("is_leader", [False, True])
+async def test_an_election_ends_with_the_error_if_its_value_cannot_be_stored(ready: World, is_leader: bool) -> None:
+    too_large = bytes(600_000)
+    one = Candidacy(ready, b"one" if is_leader else too_large, session=in_session())
+    await one.call.write(one.first)
+    if is_leader:
+        await one.until(lambda answer: answer.leads)
+        await one.call.write(sessions_pb2.ElectRequest(value=too_large))
+    async with asyncio.timeout(20):
+        assert isinstance(await one.end(), BadRequest)
+    await ready.until(lambda: not len(ready.role.driver.state.store.sessions))
