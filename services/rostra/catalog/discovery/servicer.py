@@ -28,6 +28,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.filters import CHECK, SERVICE, SUMMARY, Predicate, Schema, compile_filter, schemas_of
 from rostra.common.filters.events import check_event
+from rostra.common.model.access_rules import is_uuid
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.events import encode_event
 from rostra.common.model.members import Member
@@ -222,7 +223,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     @in_any_datacenter(CatalogServiceStub)
     async def ListServices(self, request: catalog_pb2.ListServicesRequest, context: Any) -> catalog_pb2.ListServicesResponse:
         wanted = _wanted(request.options, SUMMARY)
-        topics = (SERVICES, NODES) if request.node_meta else (SERVICES,)
+        topics = (SERVICES, SERVICES_WITH_INSTANCES, NODES) if request.node_meta else (SERVICES,)
         meta, caller = await self._read(request.header, request.options, lambda: topics)
         meta.may_hide = may_hide_instances(caller) if request.node_meta else may_hide(caller, Resource.SERVICE)
         return await self._lists.services(request, meta, caller, wanted)
@@ -252,7 +253,8 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
 
         def topics() -> Sequence[Topic]:
             node = queries.find_node(self._state.store, request.node)
-            return (Topic(TopicKind.NODE, fold(request.node if node is None else node.name)),)
+            topic = Topic(TopicKind.NODE, fold(request.node if node is None else node.name))
+            return (topic, NODES) if node is None and is_uuid(request.node) else (topic,)  # an ID has no topic of its own
 
         meta, caller = await self._read(request.header, request.options, topics)
         meta.may_hide = may_hide_instances(caller, node=request.node)
