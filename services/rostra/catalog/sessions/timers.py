@@ -72,7 +72,9 @@ class SessionTimers:
 
     def due(self, now: float) -> list[str]:
         """The sessions that end now. Each is returned once."""
-        return [*self._queue.due(now), *self._virtual.due(now - self.slowed_s)]
+        ended = [*self._queue.due(now), *self._virtual.due(now - self.slowed_s)]
+        self._known.difference_update(ended)  # a program may create its session again before the next ``follow``
+        return ended
 
     @property
     def next_end(self) -> float | None:

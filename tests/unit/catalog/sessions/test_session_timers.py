@@ -122,3 +122,15 @@ def test_a_former_leader_collects_no_changes_and_sees_them_when_it_leads_again()
     assert sessions.changed is None
     timers.follow(sessions, 50.0)
     assert timers.due(60.0) == [session(1).id, session(2).id]
+
+
+def test_an_expired_session_that_is_created_again_before_the_next_look_gets_a_timer() -> None:
+    """A program without an agent keeps its session ID."""
+    timers, one = SessionTimers(), session(1)
+    sessions = table(one)
+    timers.follow(sessions, 0.0)
+    assert timers.due(20.0) == [one.id]
+    sessions.set(one.id, None)
+    sessions.set(one.id, one)
+    timers.follow(sessions, 21.0)
+    assert timers.due(41.0) == [one.id]
