@@ -111,9 +111,11 @@ def _of_get_keys(request: keys_pb2.GetKeysRequest) -> Iterator[str]:
 def _of_watch(request: catalog_stream_pb2.WatchRequest) -> Iterable[str]:
     if request.HasField("batch"):
         return [counterpart for each in request.batch.requests for counterpart in _of_watch(each)]
-    if request.WhichOneof("content") in ("hello", "unsubscribe", "barrier"):
+    if request.WhichOneof("content") in ("hello", "unsubscribe", "barrier", "pace", "receipt"):
         return ("GET /v1/status/leader",)  # the stream names the leader
-    topic = request.subscribe.topic
+    if request.HasField("tokens"):
+        return _TOPICS[catalog_stream_pb2.TOPIC_KIND_ACCESS]
+    topic = request.keep.topic if request.HasField("keep") else request.subscribe.topic
     name = topic.name
     if topic.kind in (catalog_stream_pb2.TOPIC_KIND_KEY, catalog_stream_pb2.TOPIC_KIND_KEYS, catalog_stream_pb2.TOPIC_KIND_KEY_NAMES):
         name = name.encode("latin-1", errors="replace").decode(errors="ignore")  # each character is a byte of the key

@@ -214,3 +214,17 @@ async def test_where_http_listens_on_ipv6_only_other_machines_cannot_use_ipv4() 
 
 async def test_a_port_that_is_mentioned_has_no_rules() -> None:
     assert not await Port(WRITERS, blocking("/"), "-grpc-port=8502").refusal(f"{KEYS}PutKey", b"")
+
+
+@pytest.mark.parametrize(
+    ("content", "endpoint"),
+    [
+        ({"receipt": 1}, "/v1/status"),
+        ({"pace": {}}, "/v1/status"),
+        ({"tokens": {}}, "/v1/acl"),
+        ({"keep": {"topic": {"kind": catalog_stream_pb2.TOPIC_KIND_SERVICE, "name": "web"}}}, "/v1/health/service/web"),
+    ],
+)
+async def test_a_message_of_a_watch_is_refused_only_if_its_endpoint_is_blocked(content: dict[str, Any], endpoint: str) -> None:
+    assert not await Port(WRITERS).refusal(f"{STREAMS}Watch", WatchRequest(**content))
+    assert "covers" in await Port(blocking(endpoint)).refusal(f"{STREAMS}Watch", WatchRequest(**content))
