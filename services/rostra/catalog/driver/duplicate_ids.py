@@ -53,7 +53,7 @@ def refuse_duplicate_id(command: Command, sender: Sender, store: Store, named: N
                 return  # nearly always
             is_own = sender.is_sync or (node.name, node.id) == (sender.name, sender.id)
             if is_own or not (command.skip_node_update and holder is not None):
-                _require_id(node, store, named, is_sync=sender.is_sync)
+                _require_id(node, store, named, is_sync=sender.is_sync, is_own=is_own)
             if is_own:
                 _require_name(node.name, node.id, store, named)
         case Deregistration(node=name) if sender.id and name == sender.name and (command.service_id or command.check_id):
@@ -79,13 +79,14 @@ def _require_name(name: str, node_id: str, store: Store, named: Named | None) ->
             raise _reserved(name, Node(other.name, other.address, _id(other)), is_alive=other.status in _LIVING)
 
 
-def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool) -> None:
-    """A node keeps its ID while gossip shows it alive. Users may give a node another address, and its name another case."""
+def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool, is_own: bool) -> None:
+    """A node keeps its ID while gossip shows it alive. Users may give it another address, but no other name: even another letter
+    case removes its services and sessions. ``is_own``: the write is from the agent that ``node`` describes."""
     holder = store.node_with_id(node.id)
-    if holder is None or (not is_sync and fold(holder.name) == fold(node.name)):
+    if holder is None or (not is_sync and holder.name == node.name):
         return
     if named is None:
-        if _is_passing(store, holder) and not same_host(holder.address, node.address):
+        if _is_passing(store, holder) and not (is_own and same_host(holder.address, node.address)):
             raise Conflict(
                 f'node ID "{node.id}" is that of node {holder.name} ({holder.address}), and gossip cannot be asked whether that is alive',
                 retry_after_s=UNDECIDED_S,
@@ -94,17 +95,19 @@ def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool)
     former = next((each for each in named(holder.name) if each.name == holder.name and _id(each) == fold(node.id)), None)
     if former is None or former.status not in _LIVING or _stands_for(former, node):
         return
-    if not _is_renamed(former, node, named):
+    if not _is_renamed(former, node, named, is_own=is_own):
         raise Conflict(f'node ID "{node.id}" is that of node {former.name} ({former.address}), which gossip shows alive')
 
 
-def _is_renamed(former: Member, node: Node, named: Named) -> bool:
+def _is_renamed(former: Member, node: Node, named: Named, *, is_own: bool) -> bool:
     """Whether the same agent was restarted under a new name, before gossip noticed that the old member is gone. It then has the same
     address, and a second agent at this address would have another port. The later run has the higher incarnation."""
     if not same_host(former.address, node.address):
         return False
     now = next((each for each in named(node.name) if _stands_for(each, node) and each.status in _LIVING), None)
-    return now is None or (former.port == now.port and former.incarnation <= now.incarnation)
+    if now is None:
+        return is_own
+    return former.port == now.port and former.incarnation <= now.incarnation
 
 
 def _reserved(name: str, holder: Node, *, is_alive: bool) -> Conflict:

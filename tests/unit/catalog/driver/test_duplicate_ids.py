@@ -132,13 +132,27 @@ def test_users_may_write_any_node_also_through_a_namesake() -> None:
     for command in (
         registration("first", ELSEWHERE, node_id=ID_1),
         registration("second", ELSEWHERE),
-        registration("FIRST", node_id=ID_1),
+        registration("FIRST"),
+        registration("FIRST", node_id=ID_1, skip=True),
         registration("first", skip=True, service=service("cache")),
         Deregistration("first"),
     ):
         for sender in (USER, Sender("first", ID_2)):
             assert verdict(holding(PASSING), [at("first", HERE)], command, sender) == TAKEN
     assert verdict(holding(PASSING), [at("first", HERE)], Deregistration("first", service_id="web"), Sender("other", ID_2)) == TAKEN
+
+
+@pytest.mark.parametrize("name", ["second", "FIRST"])
+@pytest.mark.parametrize(
+    ("members", "expected"), [([at("first", HERE)], REFUSED), (None, FOR_NOW), ([at("first", HERE, status=FAILED)], TAKEN), ([], TAKEN)]
+)
+def test_only_its_agent_renames_a_live_node_at_the_same_address(name: str, members: list[Member] | None, expected: str) -> None:
+    book, renamed = holding(PASSING), registration(name, HERE, node_id=ID_1)
+    for user in (USER, Sender("first", ID_1)):
+        assert verdict(book, members, renamed, user) == expected
+    for agent in (Sender(is_sync=True), Sender(name, ID_1)):
+        assert verdict(book, members, renamed, agent) == TAKEN
+    assert verdict(holding(None), None, renamed) == TAKEN
 
 
 async def test_the_agent_of_a_server_is_bound_to_its_id_too(near: World) -> None:
