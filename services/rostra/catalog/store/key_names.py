@@ -14,7 +14,7 @@ def cut_names(
     """Names cut at the separator, and None for each hidden key. Keys below a cut name are skipped, not read."""
     last = end_of_prefix(prefix)
     start: bytes | None = prefix
-    if after > prefix:
+    if after >= prefix:
         cut = cut_key(after, prefix, separator)
         start = after + b"\0" if cut is None else end_of_prefix(cut)
     while start is not None and (record := table.first(start, last)) is not None:

@@ -41,6 +41,7 @@ def test_a_list_is_in_order_of_bytes_and_shows_one_moment() -> None:
         (b"p/", b"", [b"p/a", b"p/b", b"p/c", b"p/c/1", b"p/c/2"]),
         (b"p/", b"/", [b"p/a", b"p/b", b"p/c", b"p/c/"]),
         (b"p", b"/", [b"p/"]),
+        (b"p/c", b"/", [b"p/c", b"p/c/"]),
         (b"p/", b"c", [b"p/a", b"p/b", b"p/c"]),
         (b"p/", b"c/", [b"p/a", b"p/b", b"p/c", b"p/c/"]),
         (b"", b"/", [b"p/", b"q"]),
