@@ -134,7 +134,7 @@ async def restore(
             before = state().store.access
             part = replace(first, number=number, frames=frames)
             is_last = done == spool.size and not (is_guarded or state().store.virtual.instances or maker.virtual)
-            index = await (_finish(propose, part, ancestors, raises_lock_indexes) if is_last else _propose(propose, part))
+            index = await (_finish(propose, part, state(), ancestors, raises_lock_indexes) if is_last else _propose(propose, part))
             number += 1
     if not is_last:
         if admitting is not None and is_guarded:
@@ -144,7 +144,7 @@ async def restore(
             number += 1
         part = await _copy_virtual(propose, replace(first, number=number, frames=packed(b"")), state)
         before = state().store.access
-        index = await _finish(propose, replace(part, terms=terms if is_guarded else None), ancestors, raises_lock_indexes)
+        index = await _finish(propose, replace(part, terms=terms if is_guarded else None), state(), ancestors, raises_lock_indexes)
     took_s = time.perf_counter() - started
     STATE_MACHINE.observe("raft.restoreUserSnapshot", took_s)
     log.info("backup restored", extra={"snapshot": source, "index": index, "seconds": round(took_s, 3)})
@@ -220,11 +220,16 @@ def _can_raise_lock_indexes(reader: SnapshotReader, index: int) -> bool:
 
 
 async def _finish(
-    propose: Callable[[RestorePart], Awaitable[int]], part: RestorePart, ancestors: tuple[str, ...], raises_lock_indexes: bool
+    propose: Callable[[RestorePart], Awaitable[int]],
+    part: RestorePart,
+    state: CatalogState,
+    ancestors: tuple[str, ...],
+    raises_lock_indexes: bool,
 ) -> int:
     """Proposes the last part. An older server does not prevent the restore: lock indexes then go on from the file, and later backups may
     not name the ancestors."""
-    if raises_lock_indexes:
+    staging = state.staging
+    if raises_lock_indexes or (staging is not None and staging.restore_id == part.restore_id and staging.lowers_lock_indexes(state.store)):
         try:
             return await _propose(propose, replace(part, last=True, ancestors=ancestors, raises_lock_indexes=True))
         except Unsupported as error:

@@ -73,6 +73,13 @@ class Staging:
         """Whether the next part is overdue."""
         return time_ns - self.time_ns > PATIENCE_NS
 
+    def lowers_lock_indexes(self, present: Store) -> bool:
+        """Whether a key has had new lock holders since it was staged, so that ``finish`` would lower its lock index."""
+        for key, current in present.keys.changed_after(self.first_index):
+            if current.lock_index and (staged := self.store.keys.get(key)) is not None and staged.lock_index < current.lock_index:
+                return True
+        return False
+
     def add(self, part: RestorePart, moment: Moment, present: Store) -> None:
         """Adds the next part, whose log entry is at ``moment``. Raises ``Conflict``."""
         if part.restore_id != self.restore_id or part.number != self.next_number:

@@ -12,7 +12,7 @@ from rostra.common.model.catalog import RestorePart
 from rostra.common.model.first_index import LEAP
 from rostra.errors import Unsupported
 
-from ..helpers import Book, load, save
+from ..helpers import Book, load, op, save
 from .lock_tokens import log_at, next_token
 
 
@@ -20,14 +20,17 @@ def file_of(book, cluster):
     return b"".join(Backup(book.state, cluster, "dc1", in_consuls_format=False).file())
 
 
-async def restored(book, file, *, has_older_server=False):
+async def restored(book, file, *, has_older_server=False, between_parts=lambda: None):
     async def chunks() -> AsyncIterator[bytes]:
         yield file
 
     async def propose(part: RestorePart) -> int:
         if has_older_server and part.raises_lock_indexes:
             raise Unsupported("level 6")
-        return book.ok(part).outcome.index
+        index = book.ok(part).outcome.index
+        if not part.last:
+            between_parts()
+        return index
 
     return [step async for step in restore(chunks(), lambda: book.state, propose, own_cluster="own")][-1]
 
@@ -49,6 +52,24 @@ async def test_they_go_on_from_the_file_in_a_short_log_the_same_cluster_or_besid
     next_token(saved)
     await restored(book, file_of(saved, cluster), has_older_server=has_older_server)
     assert next_token(book) == 2
+
+
+@pytest.mark.parametrize("is_locked_meanwhile", [True, False])
+async def test_a_restore_of_an_own_backup_repeats_none_that_was_issued_while_it_ran(is_locked_meanwhile):
+    book = log_at(0)
+    tokens = [next_token(book)]
+    for number in range(3):  # so that the lock's key is not in the last part
+        book.ok(op("set", b"values/%d" % number, bytes(400_000)))
+
+    def write():
+        book.ok(op("set", b"leader", b"changed"))
+        if is_locked_meanwhile:
+            tokens.append(next_token(book))
+
+    index = (await restored(book, file_of(book, "own"), between_parts=write)).index
+    token = next_token(book)
+    assert token > max(tokens)
+    assert token == (index if is_locked_meanwhile else 2)
 
 
 async def test_a_restore_warns_if_the_file_is_ahead_of_the_log():
