@@ -11,12 +11,13 @@ from typing import Final, TypeVar
 from msgspec import json
 from msgspec.structs import replace
 
-from rostra.catalog.store.access_tables import AccessTable, AccessTables
+from rostra.catalog.store.access_tables import AccessTable, AccessTables, member_name
 from rostra.common.access.identities import render
 from rostra.common.durations import format_go_duration
 from rostra.common.filters import compile_filter
 from rostra.common.filters.logins import LOGIN, LOGIN_BY_TYPE
 from rostra.common.model.access import (
+    ANONYMOUS_TOKEN,
     RESERVED,
     AccessRecord,
     AuthMethod,
@@ -138,6 +139,8 @@ class AccessWriter:
 
     def _changed_token(self, token: Token, ttl_ns: int) -> Token:
         check_accessor(token.accessor_id)
+        if (old := self._tables.tokens.get(token.accessor_id.lower())) is not None:
+            _check_admission_kept(old, token)
         if self._tables.tokens.find(digest(token.accessor_id)) is not None:
             raise NotFound(f'Cannot find token "{HIDDEN}": this is the SecretID of a token, not its AccessorID')
         if ttl_ns:
@@ -204,6 +207,16 @@ class AccessWriter:
         for field, text in (("BindName", rule.bind_name), ("BindVars", rule.template_variable)):
             _check_variables("Binding Rule", field, text, known_variables(method))
         return rule
+
+
+def _check_admission_kept(old: Token, new: Token) -> None:
+    """Refuses an update that would turn the token of an admitted node, or an invitation, into an ordinary token."""
+    if (node := member_name(old)) and not member_name(new):
+        advice = f"use rostra node grant {node} to change its policies, or rostra node remove {node}"
+        raise BadRequest(f"NodeIdentities: the token of an admitted node must keep its node identity; {advice}", field="NodeIdentities")
+    is_built_in = bool(node) or old.accessor_id == ANONYMOUS_TOKEN  # rostra rotate all resets these with an update
+    if old.invitation is not None and new.invitation is None and not is_built_in:
+        raise BadRequest("AccessorID: this token is an invitation; to change it, revoke it and create another one", field="AccessorID")
 
 
 def _check_variables(kind: str, field: str, text: str, known: Set[str]) -> None:

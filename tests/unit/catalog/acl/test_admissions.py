@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from rostra.catalog.admission.admissions import ARRIVAL_NS, Admissions
 from rostra.common.admission.invitation import read_invitation
-from rostra.common.model.access import AccessKind, Invitation, Membership, NoteMember, SetAccess, Token
+from rostra.common.model.access import ANONYMOUS_TOKEN, AccessKind, Invitation, Membership, NoteMember, SetAccess, Token
 from rostra.common.model.admission import node_accessor
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration
 from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, Unavailable
@@ -179,3 +179,30 @@ async def test_a_certificate_needs_the_token_of_that_node(world: World, admissio
     await world.access.delete(AccessKind.TOKEN, node_accessor("a"))
     with pytest.raises(PermissionDenied):
         await world.role.check_renewal("a", secret)
+
+
+async def test_an_update_of_its_token_does_not_expel_a_node(world: World, admissions: Admissions) -> None:
+    await admit(admissions, await invite(world), "a")
+    await world.access.set(replace(token_of(world, "a"), description="rack 1"), create=False)
+    with pytest.raises(BadRequest, match="rostra node grant a"):
+        await world.access.set(replace(token_of(world, "a"), node_identities=()), create=False)
+    assert "a" in [node.name for node in await world.access.admitted_nodes()]
+    clone = await world.access.clone(node_accessor("a"))
+    await world.access.set(replace(clone, node_identities=()), create=False)
+
+
+async def test_an_update_of_its_token_does_not_end_an_invitation(world: World, admissions: Admissions) -> None:
+    token, text = await world.access.invite(Invitation())
+    await world.access.set(replace(token, description="rack 1"), create=False)
+    with pytest.raises(BadRequest, match="this token is an invitation"):
+        await world.access.set(replace(token, invitation=None), create=False)
+    await admit(admissions, read_invitation(text), "a")
+
+
+@pytest.mark.parametrize("accessor_id", [ANONYMOUS_TOKEN, node_accessor("n1")])
+async def test_a_token_that_cannot_be_deleted_can_stop_being_an_invitation(world: World, accessor_id: str) -> None:
+    """``rostra rotate all`` relies on this."""
+    plain = (await world.access.get(AccessKind.TOKEN, accessor_id)).value
+    await world.access.set(replace(plain, invitation=Invitation()), create=False)
+    changed, _ = await world.access.set(plain, create=False)
+    assert changed.invitation is None
