@@ -14,8 +14,10 @@ from rostra.catalog.core.request_ids import claimed_id
 from rostra.catalog.serving.access_control import ReplicaSettings
 from rostra.catalog.serving.datacenters import CallKind, Stub, UnaryMethod
 from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
 from rostra.common.model.access import AccessKind, Policy, Role, Token, change_hash, digest
+from rostra.common.model.consistency import Consistency
 from rostra.common.model.proto_access import access_kind_from_proto, access_record_from_proto, token_from_proto
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.caller import TOKEN
@@ -33,6 +35,7 @@ class PrimaryWrites:
     def __init__(self, parts: CatalogParts, settings: ReplicaSettings | None) -> None:
         self._datacenters = parts.datacenters
         self._driver = parts.driver
+        self._reads = FreshReads(parts)
         self._settings = settings
 
     async def forward(self, method: Callable[..., Any], request: Any, timeout_s: float | None) -> Any:
@@ -42,7 +45,7 @@ class PrimaryWrites:
             return None
         if request.header.secondary:  # without this, two datacenters that call each other the primary one would forward without end
             raise Conflict(f"{self._datacenters.own} is not the primary datacenter: its own settings name {settings.primary}")
-        if not self._belongs_there(request, settings):
+        if not await self._belongs_there(request, settings):
             return None
         forwarded = as_forwarded(request)
         forwarded.header.datacenter, forwarded.header.secondary = settings.primary, self._datacenters.own
@@ -57,34 +60,38 @@ class PrimaryWrites:
     def _tables(self) -> AccessTables:
         return self._driver.state.store.access
 
-    def _belongs_there(self, request: Any, settings: ReplicaSettings) -> bool:
+    async def _belongs_there(self, request: Any, settings: ReplicaSettings) -> bool:
         match request:
             case acl_pb2.SetAclRecordRequest(record=record, create=create):
                 match record.WhichOneof("record"):
                     case "policy":
-                        return create or self._is_copy(AccessKind.POLICY, record.policy.id)
+                        return create or await self._is_copy(AccessKind.POLICY, record.policy.id)
                     case "role":
-                        return create or self._is_copy(AccessKind.ROLE, record.role.id)
+                        return create or await self._is_copy(AccessKind.ROLE, record.role.id)
                     case "token" if settings.copies_tokens:
-                        return not record.token.local if create else self._is_copy(AccessKind.TOKEN, record.token.accessor_id)
+                        return not record.token.local if create else await self._is_copy(AccessKind.TOKEN, record.token.accessor_id)
                     case "auth_method" if record.auth_method.token_locality == "global":  # noqa: S105 (a place, not a secret)
                         raise BadRequest(GLOBAL_METHOD, field="TokenLocality")
                     case _:
                         return False
             case acl_pb2.DeleteAclRecordRequest(id=record_id):
                 kind = access_kind_from_proto(request.kind)
-                return kind in COPIED and (settings.copies_tokens or kind is not AccessKind.TOKEN) and self._is_copy(kind, record_id)
+                return kind in COPIED and (settings.copies_tokens or kind is not AccessKind.TOKEN) and await self._is_copy(kind, record_id)
             case acl_pb2.CloneAclTokenRequest(accessor_id=accessor_id):
-                return settings.copies_tokens and self._is_copy(AccessKind.TOKEN, accessor_id)
+                return settings.copies_tokens and await self._is_copy(AccessKind.TOKEN, accessor_id)
             case acl_pb2.LogoutAclRequest():
                 token = self._tables.tokens.find(digest(TOKEN.get()))
                 return token is not None and bool(token.origin)
             case _:
                 return settings.copies_tokens  # the first management token
 
-    def _is_copy(self, kind: AccessKind, record_id: str) -> bool:
+    async def _is_copy(self, kind: AccessKind, record_id: str) -> bool:
         """Whether the record is one of the primary datacenter. An unknown one may be new there."""
+        if self._tables.find(kind, record_id) is None:  # it may also be new in this datacenter
+            await self._reads.wait(Consistency.DEFAULT)
         record = self._tables.by_kind[kind].get(record_id.lower())
+        if record is None and kind is AccessKind.TOKEN:  # only a datacenter that has the token can tell that this is its secret
+            record = self._tables.tokens.find(digest(record_id))
         return record is None or bool(record.origin)
 
     def _has_arrived(self, request: Any, answer: Any) -> bool:

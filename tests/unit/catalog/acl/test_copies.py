@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import AsyncIterator
 
@@ -261,3 +262,23 @@ OIDC = dict.fromkeys(("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "A
 )
 def test_only_what_the_released_version_cannot_handle_needs_a_newer_level(record: AccessRecord, level: int) -> None:
     assert encode_command(SetAccess(record), b"").level == level
+
+
+async def test_a_server_that_lags_keeps_the_deletion_of_a_local_token_in_its_datacenter(secondary: World) -> None:
+    secondary.consensus.lead(2)
+    await secondary.until(lambda: not secondary.role.leadership.current.is_leader)
+    secondary.consensus.ahead = 1
+    rounds = len(secondary.consensus.rounds)
+    with acting_for("root"):
+        deletion = asyncio.create_task(secondary.access.delete(AccessKind.TOKEN, T1))
+    await secondary.until(lambda: deletion.done() or len(secondary.consensus.rounds) > rounds)
+    secondary.consensus.ahead = 0
+    secondary.consensus.do(SetAccess(Token(T1, S1, is_local=True), create=True))
+    await deletion
+    assert not secondary.role.access.is_secret(S1)
+
+
+async def test_the_secret_of_a_local_token_is_not_sent_to_the_primary_datacenter_as_an_id(secondary: World) -> None:
+    await secondary.role.writes.write(SetAccess(Token(T1, S1, is_local=True), create=True))
+    with acting_for("root"), pytest.raises(BadRequest, match="This is the SecretID"):
+        await secondary.access.delete(AccessKind.TOKEN, S1)
