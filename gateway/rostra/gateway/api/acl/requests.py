@@ -8,7 +8,7 @@ from msgspec import field
 
 from rostra.common.durations import parse_duration
 from rostra.common.model.access import AuthMethod, BindingRule, Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token
-from rostra.gateway.api.acl.records import SECOND_NS, parse_time
+from rostra.gateway.api.acl.records import NO_TIME, SECOND_NS, parse_time
 from rostra.gateway.api.discovery.registrations import duration_problem
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.bodies import Body, decode_body
@@ -17,6 +17,8 @@ from rostra.gateway.http.encoding import encode_json
 SHOWN: Final = frozenset({"hash", "createtime", "createindex", "modifyindex"})
 """Fields of answers that a client may send back. They are ignored."""
 MAX_NS: Final = 2**63 - 1
+_NO_TIME_NS: Final = -62_135_596_800 * SECOND_NS
+"""``NO_TIME`` in another spelling, such as with an offset."""
 
 
 class LinkBody(Body):
@@ -240,17 +242,21 @@ def _check_id(in_body: str, in_path: str, what: str) -> None:
 
 
 def _time(text: str) -> int:
+    """Returns an expiration time within 64 bits. Only the empty time is 0, which means "never"."""
+    if text in ("", NO_TIME):
+        return 0
     try:
-        return parse_time(text) if text else 0
+        time_ns = parse_time(text)
     except (ValueError, OverflowError):
         raise HttpError(400, f'{_hint("Token")}parsing time "{text}": it is not in the format of RFC 3339') from None
+    return 0 if time_ns == _NO_TIME_NS else max(1, min(time_ns, MAX_NS))
 
 
 def _duration_ns(given: str | int, kind: str) -> int:
     """Nanoseconds of a duration with a unit, or of a number of nanoseconds."""
     if isinstance(given, str):
         try:
-            return round(parse_duration(given) * SECOND_NS) if given else 0
+            given = round(parse_duration(given) * SECOND_NS) if given else 0
         except ValueError:
             raise HttpError(400, f"{_hint(kind)}time: {duration_problem(given)}") from None
     return max(-MAX_NS, min(given, MAX_NS))

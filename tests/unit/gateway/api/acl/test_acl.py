@@ -162,3 +162,18 @@ async def test_a_token_can_wait_for_its_own_change(guarded: World) -> None:
 async def test_no_path_claims_that_access_control_is_off(guarded: World) -> None:
     paths = ("acl/list", "acl/create", "acl/info/x", "acl/oidc/callback", "acl/other", "acl", "internal/acl/x")
     assert [(await guarded.get(f"/v1/{path}")).status for path in paths] == [410, 410, 410, 405, 404, 404, 501]
+
+
+async def test_an_expiration_out_of_range_is_refused_with_its_reason(guarded: World) -> None:
+    for body, reason in (
+        ({"ExpirationTime": "1970-01-01T00:00:00Z"}, "before CreateTime"),
+        ({"ExpirationTime": "1000-01-01T00:00:00Z"}, "before CreateTime"),
+        ({"ExpirationTime": "9999-12-31T23:59:59Z"}, "more than 24h"),
+        ({"ExpirationTTL": "2562047h47m16.854775807s"}, "more than 24h"),
+    ):
+        assert reason in (await guarded.put("/v1/acl/token", json.dumps(body))).text
+
+
+async def test_the_empty_time_means_no_expiration_in_any_spelling(guarded: World) -> None:
+    for text in (NO_TIME, "0001-01-01T00:00:00+00:00", "0001-01-01T00:00:00.000Z"):
+        assert "ExpirationTime" not in await made(guarded, "token", json.dumps({"ExpirationTime": text}))
