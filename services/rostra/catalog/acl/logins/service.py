@@ -116,6 +116,8 @@ class Logins:
                 binder.add(rule)
             except BadRequest as error:  # another version has accepted it; rules only add rights, so the others still count
                 log.warning("binding rule ignored: its selector is invalid", extra={"rule": rule.id, "error": str(error)})
+        if self._method(method.name).config != method.config:
+            raise Unavailable("the auth method has changed during the login: try again")
         return replace(binder.links(), name=binder.token_name(method))
 
     def _is_registered(self, kind: str, name: str) -> bool:

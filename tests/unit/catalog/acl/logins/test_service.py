@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 import time
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.catalog.acl.logins import service
-from rostra.errors import Busy, PermissionDenied
-from tests.unit.catalog.conftest import World
+from rostra.catalog.serving.access_control import AccessSettings
+from rostra.common.model.access import AuthMethod, BindingRule, SetAccess
+from rostra.errors import Busy, PermissionDenied, Unavailable
+from tests.unit.catalog.conftest import World, stop
+
+from ..acl_catalog import check_rules, start
+from .credentials import CURVE, STRANGER, pem, signed
+from .provider import key_set, provider
 
 pytestmark = pytest.mark.ci
 
@@ -21,3 +30,30 @@ async def test_an_address_is_limited_but_not_a_gateway_in_the_same_process(world
             await logins.verify("absent", "x", source)
     with pytest.raises(Busy, match="too many failed logins from this address"):
         await logins.verify("absent", "x\n", "ipv4:127.0.0.1")
+
+
+@pytest.fixture
+async def guarded():
+    world = await start(AccessSettings(check_rules=check_rules))
+    yield world
+    await stop(world.task)
+
+
+@pytest.mark.parametrize("changes_keys", [True, False])
+async def test_keys_that_are_replaced_during_a_login_grant_nothing(guarded: World, changes_keys: bool) -> None:
+    async with provider() as slow:
+        slow.pages["/keys"] = key_set(one=CURVE)
+        method = AuthMethod("m", "jwt", config=json.dumps({"JWKSURL": f"{slow.url}/keys"}))
+        await guarded.role.writes.write(SetAccess(method, create=True))
+        slow.release.clear()
+        login = asyncio.create_task(guarded.access.login("m", signed(), {}))
+        await slow.asked.wait()
+        config = json.dumps({"JWTValidationPubKeys": [pem(STRANGER)]}) if changes_keys else method.config
+        await guarded.role.writes.write(SetAccess(replace(method, description="new", config=config)))
+        await guarded.access.set(BindingRule("", "m", "service", "db"), create=True)
+        slow.release.set()
+        if changes_keys:
+            with pytest.raises(Unavailable, match="changed during the login"):
+                await login
+        else:
+            assert (await login).service_identities
