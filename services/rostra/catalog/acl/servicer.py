@@ -162,7 +162,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         if isinstance(record, AuthMethod) and not record.type and (old := self._tables.auth_methods.get(access_key(record))):
             record = replace(record, type=old.type)
         warnings = await self._check(record)
-        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
+        await self._require(Level.WRITE, request.header)  # again, because the check can take seconds
         if self._members is not None:
             await refuse_widening(self._tables, record, self._clock_ns())
         if read_only.is_needed_by(record) and (built_in := read_only.unstored(self._tables)):

@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from rostra.catalog.acl.logins import service
 from rostra.catalog.serving.access_control import AccessSettings
-from rostra.common.model.access import AuthMethod, BindingRule, SetAccess
+from rostra.common.model.access import AccessKind, AuthMethod, BindingRule, SetAccess
+from rostra.common.rpc.caller import acting_for
 from rostra.errors import Busy, PermissionDenied, Unavailable
 from tests.unit.catalog.conftest import World, stop
 
@@ -57,3 +58,18 @@ async def test_keys_that_are_replaced_during_a_login_grant_nothing(guarded: Worl
                 await login
         else:
             assert (await login).service_identities
+
+
+async def test_a_token_that_is_deleted_while_its_write_waits_for_the_provider_stores_no_method(guarded: World) -> None:
+    manager = await guarded.access.bootstrap()
+    async with provider() as slow:
+        slow.pages["/keys"] = key_set(one=CURVE)
+        slow.release.clear()
+        method = AuthMethod("m", "jwt", config=json.dumps({"JWKSURL": f"{slow.url}/keys"}))
+        with acting_for(manager.secret_id):
+            write = asyncio.create_task(guarded.access.set(method, create=True))
+        await slow.asked.wait()
+        await guarded.access.delete(AccessKind.TOKEN, manager.accessor_id)
+        slow.release.set()
+        with pytest.raises(PermissionDenied, match="ACL not found"):
+            await write
