@@ -105,7 +105,7 @@ def _check_times(claims: Claims, settings: JwtSettings, now_s: float, needs_expi
         raise PermissionDenied("no issue time, notbefore, or expiration time encoded in token")
     if needs_expiration and not expires:
         raise _refuse("the token has no expiration time (exp)")
-    ends = expires or (begins or issued) + settings.expiration_leeway_s
+    ends = expires or max(begins, issued) + settings.expiration_leeway_s
     starts = begins or issued or expires - settings.not_before_leeway_s
     skew_s = settings.clock_skew_s
     if now_s + skew_s < starts:

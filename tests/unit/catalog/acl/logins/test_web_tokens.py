@@ -131,3 +131,10 @@ def test_a_key_of_a_set_counts_by_its_public_members_unless_its_private_part_is_
     public, private = (jwt.algorithms.RSAAlgorithm.to_jwk(key, as_dict=True) for key in (RSA.public_key(), RSA))
     odd = [{**public, "alg": "none", "kid": None, "use": ""}, {**public, "alg": {}}]
     assert read_key_set({"keys": [private, {**public, "use": "enc"}, {"kty": []}, *odd]}) == [Key(RSA.public_key())] * 2
+
+
+@pytest.mark.parametrize("claims", [{"nbf": 400, "iat": 1000}, {"nbf": 1000, "iat": 400}])
+def test_a_token_without_an_expiration_lasts_from_the_later_of_its_times(claims: dict[str, int]) -> None:
+    check_claims(claims, JwtSettings(), 1210)
+    with pytest.raises(PermissionDenied, match="expired"):
+        check_claims(claims, JwtSettings(), 1211)
