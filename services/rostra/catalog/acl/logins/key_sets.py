@@ -117,7 +117,7 @@ class FetchedKeys:
         return keys
 
     def _age_s(self) -> float:
-        return self._clock() - self._fetched_at
+        return abs(self._clock() - self._fetched_at)  # the clock can be set back
 
 
 def _document(page: Page) -> dict[str, Any]:

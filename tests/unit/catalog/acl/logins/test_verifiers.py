@@ -358,3 +358,14 @@ def test_keys_that_must_not_verify_are_refused_when_the_method_is_written(clock:
     for key in ("x", pem(CURVE).replace("PUBLIC", "PRIVATE")):
         with pytest.raises(BadRequest, match=r"error parsing public key JWTValidationPubKeys\[1\]"):
             verifiers_.of(method(JWTValidationPubKeys=[pem(CURVE), key]))
+
+
+async def test_a_clock_that_is_set_back_keeps_no_withdrawn_key_valid(provider: Provider, clock: Clock) -> None:
+    provider.pages["/keys"] = key_set(one=CURVE)
+    verifier = Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys"))
+    await verifier.prepare()
+    provider.pages["/keys"] = key_set(two=STRANGER)
+    clock.now_s -= 86_400
+    with pytest.raises(PermissionDenied, match="no known key"):
+        await verifier.verify(signed({"iat": clock.now_s}))
+    await verifier.verify(signed({"iat": clock.now_s}, STRANGER))
