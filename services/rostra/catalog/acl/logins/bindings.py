@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from rostra.catalog.store.access_tables import AccessTables
+from rostra.common.access.identities import NODE
 from rostra.common.filters import compile_filter
 from rostra.common.filters.logins import LOGIN, Identity, MappedClaims
 from rostra.common.filters.selectors import UnknownValue
@@ -39,15 +40,15 @@ class Binder:
             return
         match rule.bind_type:
             case "service":
-                self._services.append(ServiceIdentity(self._name(rule.bind_name, "service")))
+                self._services.append(ServiceIdentity(self._name(rule.bind_name, rule)))
             case "node":
-                self._nodes.append(NodeIdentity(self._name(rule.bind_name, "node"), self._datacenter))
+                self._nodes.append(NodeIdentity(self._name(rule.bind_name, rule), self._datacenter))
             case "role":
                 self._add_link(self._roles, self._fill(rule.bind_name), "role")
             case "policy":
                 self._add_link(self._policies, self._fill(rule.bind_name), "policy")
             case "templated-policy":
-                name = self._name(rule.template_variable, "templated-policy") if rule.template_variable else ""
+                name = self._name(rule.template_variable, rule) if rule.template_variable else ""
                 self._templated.append(TemplatedPolicy(rule.bind_name, name))
             case _:
                 pass  # a type of a later version grants nothing
@@ -78,13 +79,13 @@ class Binder:
         except UnknownValue as error:
             raise PermissionDenied(f"cannot compute the bind name {template}: {error}") from None
 
-    def _name(self, template: str, kind: str) -> str:
+    def _name(self, template: str, rule: BindingRule) -> str:
         """The name of a service or node. Values are put into it in lower case, as in Consul, unless the catalog has the name as it is."""
         name = self._fill(template)
-        if not self._is_registered("node" if kind == "node" else "service", name):
+        if not self._is_registered("node" if rule.bind_type == "node" or rule.bind_name == NODE else "service", name):
             name = self._fill(template, lower=True)
         if not is_identity(name):
-            raise PermissionDenied(f'computed "{kind}" bind name for bind target is invalid: "{name}"')
+            raise PermissionDenied(f'computed "{rule.bind_type}" bind name for bind target is invalid: "{name}"')
         return name
 
     def _add_link(self, links: list[Link], name: str, kind: str) -> None:

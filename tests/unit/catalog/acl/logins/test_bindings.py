@@ -55,3 +55,9 @@ def test_a_login_without_rights_or_with_an_impossible_name_is_refused() -> None:
         bound(("service", "svc-${value.user}"), identity={"value": {"user": "A b"}})
     with pytest.raises(PermissionDenied, match='"svc-"'):
         bound(("service", "svc-${value.user}"), identity={})
+
+
+@pytest.mark.parametrize(("prefix", "name"), [("n", "n-Bob"), ("svc", "svc-bob")])
+def test_the_template_for_nodes_gets_the_same_name_as_a_node_identity(prefix: str, name: str) -> None:
+    token = bound(("templated-policy", "builtin/node", "", prefix + "-${value.user}"))
+    assert token.templated_policies == (TemplatedPolicy("builtin/node", name),)
