@@ -63,7 +63,10 @@ class AccessLeader:
         await self._writes.write(BeginAccess(token, reset_index=reset_index), request_id=request_id)
         if not reset_index or self._settings.reset_file is None:
             return
-        await on_disk(self._settings.reset_file.unlink, missing_ok=True)
+        try:
+            await on_disk(self._settings.reset_file.unlink, missing_ok=True)
+        except OSError as error:  # its index is outdated now, so it permits nothing
+            log.warning("the reset file cannot be removed", extra={"reason": str(error)})
         old = [
             each.accessor_id for each in self._driver.state.store.access.tokens if _manages(each) and each.accessor_id != token.accessor_id
         ]

@@ -6,6 +6,7 @@ import time
 import uuid
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -233,3 +234,11 @@ async def test_the_permissions_of_a_deleted_token_or_policy_are_freed(world: Wor
     await access.delete(kind, made.accessor_id if kind is AccessKind.TOKEN else policy.id)
     await world.until(lambda: policy.id not in grants.policies)
     assert digest(made.secret_id).hex() not in grants.tokens
+
+
+async def test_a_reset_returns_its_token_once_if_the_file_cannot_be_removed(access: AccessClient, settings: AccessSettings) -> None:
+    settings.reset_file.write_text(str((await access.bootstrap()).create_index))
+    with patch.object(Path, "unlink", side_effect=OSError("Device or resource busy")):
+        assert (await access.bootstrap()).secret_id
+    with pytest.raises(BadRequest, match="Invalid bootstrap reset index"):
+        await access.bootstrap()
