@@ -141,7 +141,7 @@ class AccessWriter:
         check_accessor(token.accessor_id)
         if (old := self._tables.tokens.get(token.accessor_id.lower())) is not None:
             _check_admission_kept(old, token)
-        if self._tables.tokens.find(digest(token.accessor_id)) is not None:
+        elif self._tables.tokens.find(digest(token.accessor_id)) is not None:
             raise NotFound(f'Cannot find token "{HIDDEN}": this is the SecretID of a token, not its AccessorID')
         if ttl_ns:
             raise BadRequest(f"Cannot change expiration time of {token.accessor_id}", field="ExpirationTTL")

@@ -242,3 +242,9 @@ async def test_a_reset_returns_its_token_once_if_the_file_cannot_be_removed(acce
         assert (await access.bootstrap()).secret_id
     with pytest.raises(BadRequest, match="Invalid bootstrap reset index"):
         await access.bootstrap()
+
+
+async def test_a_token_whose_accessor_id_is_its_own_secret_can_be_updated(access: AccessClient) -> None:
+    await token(access, Token(ID_1, ID_1))
+    changed, _ = await access.set(Token(ID_1, description="new"), create=False)
+    assert changed.description == "new"
