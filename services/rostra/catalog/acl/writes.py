@@ -76,7 +76,7 @@ class AccessWriter:
         """The command that creates a token with the links and the expiration time of another one."""
         check_accessor(accessor_id)
         token = self._tables.tokens.get(accessor_id.lower())
-        if token is None:
+        if token is None or token.is_expired(self._time_ns):
             raise UnknownToken()
         if token.auth_method:
             raise BadRequest("Cannot clone a token created from an auth method", field="AuthMethod")

@@ -22,6 +22,7 @@ from rostra.common.model.access import (
     Policy,
     Role,
     ServiceIdentity,
+    SetAccess,
     Token,
     digest,
 )
@@ -248,3 +249,9 @@ async def test_a_token_whose_accessor_id_is_its_own_secret_can_be_updated(access
     await token(access, Token(ID_1, ID_1))
     changed, _ = await access.set(Token(ID_1, description="new"), create=False)
     assert changed.description == "new"
+
+
+async def test_an_expired_token_cannot_be_cloned(world: World) -> None:
+    await world.role.writes.write(SetAccess(Token(ID_1, ID_2, expiration_time_ns=time.time_ns() - HOUR_NS), create=True))
+    with pytest.raises(PermissionDenied, match="ACL not found"):
+        await world.access.clone(ID_1)
