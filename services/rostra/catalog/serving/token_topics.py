@@ -11,7 +11,6 @@ from rostra.catalog.driver.publisher import Publisher
 from rostra.catalog.driver.topic_parts import encode_entry
 from rostra.catalog.serving.access_control import AccessControl
 from rostra.catalog.serving.dependents import Dependents
-from rostra.common.model.access import TokenGrants
 from rostra.common.model.topics import Entry, token_topic
 from rostra.errors import NotReady
 
@@ -81,7 +80,9 @@ class TokenTopics:
             self._preparing.add(task)
             task.add_done_callback(self._preparing.discard)
             return
-        self._dependents.note(publisher, (publisher.topic.name, *_links(grants)))
+        token = self._access.token_now(bytes.fromhex(publisher.topic.name))
+        links = frozenset() if token is None else self._access.linked_ids(token)
+        self._dependents.note(publisher, (publisher.topic.name, *links))
         publisher.cancel_expiry()
         if grants is not None and grants.token.expiration_time_ns:
             left_s = (grants.token.expiration_time_ns - self._access.clock_ns()) / 1e9
@@ -95,9 +96,3 @@ class TokenTopics:
         await self._access.prepare(bytes.fromhex(publisher.topic.name))
         if self._publishers.get(publisher.topic.name) is publisher:
             self._renew(publisher, self._index(), is_new=True)
-
-
-def _links(grants: TokenGrants | None) -> frozenset[str]:
-    if grants is None:
-        return frozenset()
-    return frozenset((*(policy.id for policy in grants.policies), *(role.id for role in grants.roles)))
