@@ -533,7 +533,8 @@ class WatchDriver:
 
     def _answered(self, answer: BarrierAnswer) -> None:
         if answer.error is not None:
-            self._loop.call_later(self.barriers.failed(answer.number, self._loop.time()), self._to_send.set)
+            delay_s = self.barriers.failed(answer.number, self._loop.time())
+            self._loop.call_later(delay_s + 0.001, self._to_send.set)  # a timer may be early by the clock's resolution
             return
         if answer.number != UNASKED and self.subscriptions.history.is_lost(answer.index):
             self._drop_views(self.upstream, was_put_back=True)

@@ -12,12 +12,14 @@ import pytest
 from rostra.common.model.catalog import Deregistration
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES
-from rostra.errors import NoServers
+from rostra.common.rpc.status import detail_from_error
+from rostra.errors import NoLeader, NoServers
+from rostra.v1 import catalog_stream_pb2 as pb
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.metrics import MOVES
 from rostra.views.upstreams import Upstream
-from tests.support.virtual_time import skip
+from tests.support.virtual_time import in_virtual_time, skip
 from tests.support.waiting import until
 
 from .conftest import World, subscribed
@@ -352,3 +354,23 @@ async def test_a_hub_that_finds_no_server_says_where_it_looked(world: World) -> 
             await hub.read([NODES], DEFAULT)
         assert refused.value.tried == ("10.0.0.1:8301",)
         assert str(refused.value) == "No known servers (tried 10.0.0.1:8301)"
+
+
+@in_virtual_time
+async def test_a_failed_barrier_is_sent_again_although_its_timer_is_rounded_down(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The timers of uvloop can fire half a millisecond early."""
+    loop, world = asyncio.get_running_loop(), World("in-process")
+    call_later = loop.call_later
+    monkeypatch.setattr(loop, "call_later", lambda delay_s, *rest, **options: call_later(delay_s - 0.0005, *rest, **options))
+    catalog = await world.add_catalog()
+    hub = await world.add_hub(hold_s=7.0)
+    catalog.barrier_gate.clear()
+    read = asyncio.create_task(hub.read([NODES], DEFAULT))
+    for count in range(1, 9):
+        await asyncio.sleep(0.6)
+        assert len(catalog.barriers) == count
+        failure = pb.BarrierReached(barrier=catalog.barriers[-1].barrier, error=detail_from_error(NoLeader()))
+        catalog.send(pb.WatchResponse(barrier_reached=failure))
+    catalog.barrier_gate.set()
+    assert (await read).consistency is DEFAULT
+    await world.close()
