@@ -241,8 +241,9 @@ class Failover:
 
     def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
         """Nothing is in doubt. Only a move by choice may be attempted."""
+        dropped: Mapping[str, Attempt] = {}
         if self.attempts and self.state is State.DOUBTING:  # the server was slow, not dead
-            self.attempts = {}
+            dropped, self.attempts = self.attempts, {}
             self._back_off()
         self.state = State.STAYING
         if self._behind_at is not None:
@@ -256,7 +257,7 @@ class Failover:
             self._backoff = 1
         if (attempt := self.attempts.get(self._chosen)) is None:
             self._chosen = self._wanted(now, addresses, population, demand)
-            if self._chosen not in ("", self.server):
+            if self._chosen not in ("", self.server, *dropped):  # the driver must first close a stream that may have reported already
                 self.attempts[self._chosen] = Attempt(now)
         elif attempt.is_fresh:
             self.reason = Reason.CHOICE

@@ -18,7 +18,7 @@ from rostra.v1 import catalog_stream_pb2 as pb
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.metrics import MOVES
-from rostra.views.upstreams import Upstream
+from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.virtual_time import in_virtual_time, skip
 from tests.support.waiting import until
 
@@ -373,4 +373,27 @@ async def test_a_failed_barrier_is_sent_again_although_its_timer_is_rounded_down
         catalog.send(pb.WatchResponse(barrier_reached=failure))
     catalog.barrier_gate.set()
     assert (await read).consistency is DEFAULT
+    await world.close()
+
+
+@pytest.mark.parametrize("hung", [0, 1])
+@in_virtual_time
+async def test_a_preferred_server_that_was_tried_during_an_election_stays_usable(hung: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(FixedUpstreams, "population", lambda _: 3)
+    world = World("in-process")
+    for _ in range(3):
+        await world.add_catalog()
+    hub = await world.add_hub(hold_s=7.0, limits=HubLimits(rebalance_s=5.0))
+    first = world.serving()
+    others = [each for each in world.catalogs if each is not first]
+    others.pop(hung).lag_s = 1000.0
+    world.cluster.leader_at = others[0].name
+    await asyncio.sleep(0.1)
+    world.cluster.leader = False
+    await asyncio.sleep(6.0)
+    world.cluster.leader = True
+    await asyncio.sleep(2.0)
+    first.die()
+    await hub.read([NODES], DEFAULT)
+    assert hub.upstream == others[0].name
     await world.close()
