@@ -24,6 +24,7 @@ from rostra.errors import (
     NoServers,
     NotConnected,
     NotServed,
+    Refused,
     RostraError,
     Unavailable,
     UnknownOutcome,
@@ -89,6 +90,8 @@ class Servers(ServerChoice):
                         return await connection.follow(answer, Reason.SILENT)
                     # Only the first attempt gets the result of a large transaction, so a write stays at a healthy server.
                     return await connection.follow(answer, Reason.BEHIND, end, outlasts_choice=repeat is Repeat.WITH_ID)
+                except Refused:
+                    raise
                 except Unavailable as error:
                     if isinstance(error, UnknownOutcome) and FORGOTTEN in str(error):
                         may_be_done = False  # it was done, as the error says, and no server knows more

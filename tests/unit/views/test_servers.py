@@ -23,7 +23,18 @@ from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.role_clients.snapshot import SnapshotClient
-from rostra.errors import NoLeader, NoPath, NoServers, NotConnected, NotServed, Overloaded, RostraError, Unavailable, UnknownOutcome
+from rostra.errors import (
+    NoLeader,
+    NoPath,
+    NoServers,
+    NotConnected,
+    NotServed,
+    Overloaded,
+    Refused,
+    RostraError,
+    Unavailable,
+    UnknownOutcome,
+)
 from rostra.views.failover import Reason
 from rostra.views.servers import Servers
 from rostra.views.upstreams import FixedUpstreams, Upstream
@@ -218,3 +229,10 @@ async def test_a_refusal_after_a_lost_attempt_is_an_unknown_outcome() -> None:
         await KeyValueClient(servers_of(*[Channel(Overloaded())] * 2)).transact(Transaction(()))
     with pytest.raises(UnknownOutcome):
         await KeyValueClient(servers_of(*[Channel(LOST, Overloaded())] * 2)).transact(Transaction(()))
+
+
+@pytest.mark.parametrize(("earlier", "expected"), [((), Refused), ((LOST,), UnknownOutcome)])
+@in_virtual_time
+async def test_a_write_that_a_full_store_refuses_is_not_repeated(earlier: tuple[RostraError, ...], expected: type) -> None:
+    with pytest.raises(expected):
+        await KeyValueClient(servers_of(Channel(*earlier, Refused("database space exceeded")))).transact(Transaction(()))
