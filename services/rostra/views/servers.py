@@ -33,7 +33,7 @@ from rostra.views.connection import Connection
 from rostra.views.failover import Reason
 from rostra.views.hub import CATCH_UP_S, Hub
 from rostra.views.metrics import count_request
-from rostra.views.upstreams import Upstreams
+from rostra.views.upstreams import Upstream, Upstreams
 from rostra.views.writes import NOT_DONE
 
 MAY_BE_DONE: Final = "the request was sent, but no result arrived in time; it may or may not have been applied"
@@ -118,12 +118,20 @@ class Servers(ServerChoice):
         await self._views.caught_up(index, timeout_s=CATCH_UP_S)
 
     async def _ask_each(self, attempt: Attempt[T]) -> T:
-        """The catalog of the views comes first."""
+        """The catalog of the views comes first. If it falls silent, the request goes on to the others."""
         catalogs = sorted(self._catalogs.candidates(), key=lambda each: each.address != self._views.upstream)
         if self._views.home is not None:  # a firewall may block the others
             catalogs = [self._views.home.in_use.upstream]
+        connection = self._views.connection if len(catalogs) > 1 else None
+
+        def ask(catalog: Upstream) -> Awaitable[T]:
+            answer = attempt(catalog.channel, self.hold_s)
+            if connection is not None and connection.upstream.address == catalog.address:
+                return connection.follow(answer, Reason.SILENT)
+            return answer
+
         try:
-            return await ask_in_turn(catalogs, lambda each: attempt(each.channel, self.hold_s), NoServers(self._catalogs.sought()))
+            return await ask_in_turn(catalogs, ask, NoServers(self._catalogs.sought()))
         except Unavailable as error:
             raise _for_clients(error) from None
 

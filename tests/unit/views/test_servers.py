@@ -236,3 +236,21 @@ async def test_a_refusal_after_a_lost_attempt_is_an_unknown_outcome() -> None:
 async def test_a_write_that_a_full_store_refuses_is_not_repeated(earlier: tuple[RostraError, ...], expected: type) -> None:
     with pytest.raises(expected):
         await KeyValueClient(servers_of(Channel(*earlier, Refused("database space exceeded")))).transact(Transaction(()))
+
+
+@pytest.mark.parametrize(
+    ("reason", "count", "expected"), [(Reason.SILENT, 2, "second"), (Reason.BEHIND, 2, "first"), (Reason.SILENT, 1, "first")]
+)
+@in_virtual_time
+async def test_what_needs_no_leader_leaves_a_silent_server_if_there_is_another(reason: Reason, count: int, expected: str) -> None:
+    views = Views()
+    views.upstreams = [Upstream(name, name) for name in ("first", "second")[:count]]
+    connection = views.connection
+
+    async def attempt(channel: Any, hold_s: float) -> Any:
+        connection.end(reason)
+        await asyncio.sleep(1.0)
+        return channel
+
+    servers = Servers(FixedUpstreams(views.upstreams), views, 7.0, random.Random(1))
+    assert await servers.ask(attempt, Repeat.AT_EACH_SERVER) == expected
