@@ -501,7 +501,8 @@ class Hub:
             try:
                 async with asyncio.timeout(timeout_s):
                     while self._watch_driver.applied.index < index:
-                        await asyncio.shield(self.barrier(Consistency.DEFAULT))
+                        if (await asyncio.shield(self.barrier(Consistency.DEFAULT))).index < index:
+                            return False  # the index is of another log, as after an ACL write that went to the primary datacenter
             except (TimeoutError, RostraError):
                 return False
         return True

@@ -270,3 +270,11 @@ async def test_a_hub_that_stops_tells_its_writers_what_is_known(world: World) ->
         await write
     with pytest.raises(NotReady):
         await hub.write(registration("n1"))
+
+
+async def test_an_index_of_another_datacenter_costs_only_one_barrier(world: World) -> None:
+    catalog = await world.add_catalog()
+    hub = await world.add_hub()
+    before = len(catalog.barriers)
+    assert not await hub.caught_up(world.cluster.index + 1000, timeout_s=1.0)
+    assert len(catalog.barriers) <= before + 1
