@@ -283,7 +283,8 @@ class WatchState:
 
     def _mark(self, number: int) -> None:
         subscription = self._subscriptions.get(number)
-        if subscription is not None and subscription.revision != subscription.feed.revision:
+        # A snapshot in progress is finished first, because a watcher drops its parts only for another visible set.
+        if subscription is not None and subscription.snapshot is None and subscription.revision != subscription.feed.revision:
             self._start_over(number, subscription)
         self._dirty[number] = None
         self._wake()

@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+import itertools
 import random
 from collections.abc import Iterable
 
 import pytest
 
+from rostra.catalog.driver.publisher import MAX_PART_ENTRIES
 from rostra.catalog.streams.watch_stream import SendDelta, SendPart
 from rostra.common.access import Caller
 from rostra.common.model.catalog import Deregistration
 from rostra.common.model.changes import Command
 from rostra.common.model.keys import KeyValue
+from rostra.common.model.proto_topics import entry_from_proto
 from rostra.common.model.sessions import DestroySession
-from rostra.common.model.topics import NODES, Topic, TopicKind, key_names_topic, key_topic, keys_topic
+from rostra.common.model.topics import ANY_CHECKS, NODES, Topic, TopicKind, key_names_topic, key_topic, keys_topic
+from rostra.common.role_clients.messages import SnapshotPart
 from rostra.errors import Busy
+from rostra.v1.catalog_stream_pb2 import TopicDelta
+from rostra.views.subscriptions.table import Subscriptions
 
-from ..helpers import ID_1, ID_2, op, registration, service, session
+from ..helpers import ID_1, ID_2, check, op, registration, service, session
 from .watched_server import WEB, Server, reader
 
 
@@ -154,3 +160,20 @@ def test_too_many_different_parts_are_refused_and_whole_topics_are_not() -> None
     server.session.close()
     server.publications.sweep(0.0)
     server.watch(1, NODES, reader('node "n1"'))
+
+
+def test_a_rename_during_a_snapshot_leaves_no_deleted_or_hidden_entry_in_the_view() -> None:
+    server, caller = Server(), reader('node_prefix ""', 'service "web"')
+    server.do(registration("a", service=service("web", "id"), checks=(check("deleted"), check("hidden", service_id="id"))))
+    server.do(registration("b", checks=tuple(check(f"c{number}") for number in range(MAX_PART_ENTRIES))))
+    subscriptions = Subscriptions(itertools.count(1), max_topics=4, idle_s=600.0)
+    subscriptions.open("cluster")
+    checks = subscriptions.get_or_add(ANY_CHECKS, 0.0)
+    server.watch(checks.number, ANY_CHECKS, caller)
+    first = server.session.turn()
+    server.do(Deregistration("a", check_id="deleted"))
+    server.do(registration("a", service=service("db", "id")))
+    for send in (*first, *server.drain()):
+        entries = tuple(map(entry_from_proto, TopicDelta.FromString(send.part.entries).entries))
+        subscriptions.snapshot(SnapshotPart(checks.number, send.part.index, entries, send.part.more, send.visible_set))
+    assert {entry.key for entry in checks.view.entries()} == set(server.truth(ANY_CHECKS, caller))
