@@ -418,3 +418,15 @@ def test_a_server_that_lags_does_not_bring_back_an_answer_that_is_known_to_have_
     web = ask_a_server_that_lags(subscriptions)
     subscriptions.resumed(Resumed(web.number, 10, once=True))
     assert subscriptions.kept(WEB) is None
+
+
+def test_a_name_that_is_read_faster_than_it_is_answered_is_subscribed_despite_random_names(
+    subscriptions: Subscriptions, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("rostra.views.subscriptions.table.MAX_MISSING", 0)
+    subscriptions.open(CLUSTER)
+    replaced = []
+    for _ in range(20):
+        subscriptions.ask(WEB, 0.0).pins += 1
+        replaced = sent(subscriptions)
+    assert replaced == [], "each read would discard the answer for all earlier ones"

@@ -31,6 +31,8 @@ from rostra.views.view import View
 
 QUESTIONS: Final = 2
 """A name is asked so often before it is subscribed. One look-up of a program may be two questions: for IPv4 and for IPv6."""
+MANY_READERS: Final = 8
+"""A name with this many waiting reads is subscribed despite ``MAX_MISSING``. Otherwise each new read would discard the answer in flight."""
 
 
 class Subscriptions:
@@ -116,7 +118,7 @@ class Subscriptions:
         if found is None or (found.is_question and found.subscribed_at):
             found = self._add(topic, now)
             found.questions = 1 if now - found.last_used >= self._idle_s else found.questions + 1
-            is_missing = not len(found.view)
+            is_missing = not len(found.view) and found.pins < MANY_READERS
             once = found.questions <= QUESTIONS or (is_missing and self._missing_subscribed >= MAX_MISSING) or self.history.awaited > 0
             self._missing_subscribed += is_missing and not once
             self._request(found, once=once)
