@@ -108,7 +108,8 @@ def _copy(meta: SnapshotMeta, configuration: bytes, snapshots: SnapshotStore) ->
     """Copies the snapshot with the new configuration. Its ID is derived from the old one, so a second attempt makes the same file."""
     if meta.configuration == configuration:
         return meta
-    copy = msgspec.structs.replace(meta, snapshot_id=f"{meta.snapshot_id}-recovered", configuration=configuration)
+    snapshot_id = uuid.uuid5(uuid.NAMESPACE_OID, meta.snapshot_id).hex  # other servers refuse a long ID
+    copy = msgspec.structs.replace(meta, snapshot_id=snapshot_id, configuration=configuration)
     writer = snapshots.create(copy)
     for chunk in snapshots.read(meta):
         writer.write(chunk)

@@ -12,6 +12,7 @@ import pytest
 from rostra.consensus.core.configuration import Configuration, decode_configuration
 from rostra.consensus.core.model import Entry, EntryKind, HardState, Member, PeerId, SnapshotMeta, Suffrage, Write
 from rostra.consensus.core.raft import Core
+from rostra.consensus.service.convert import snapshot_header, snapshot_meta_from_proto
 from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.recovery import recover_from_file
 from rostra.consensus.storage.snapshots import FileSnapshots
@@ -115,3 +116,12 @@ def test_an_empty_store_has_nothing_to_recover(tmp_path: Path) -> None:
     file.write_text("[]")
     with pytest.raises(Conflict, match="belongs to no cluster"):
         recover_from_file(file, DiskStore(tmp_path / "consensus"), FileSnapshots(tmp_path / "snapshots"), "n1")
+
+
+@pytest.mark.ci
+def test_a_new_server_accepts_the_snapshot_after_many_recoveries(survivor: Survivor) -> None:
+    for number in range(6):
+        survivor.recover([{"id": "n1", "address": f"10.0.0.{number}:8300"}])
+    meta = survivor.store.recover().snapshot
+    assert snapshot_meta_from_proto(snapshot_header(meta, "cluster")) == meta
+    assert b"".join(survivor.snapshots.read(meta)) == b"state"
