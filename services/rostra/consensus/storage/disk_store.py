@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.consensus.core.model import Entry, Recovered, SnapshotMeta, Write
+from rostra.consensus.core.model import Entry, HardState, Recovered, SnapshotMeta, Write
 from rostra.consensus.storage.journal import Journal, read_records
 from rostra.consensus.storage.lmdb_store import JournalMark, LmdbStore, room_for
 from rostra.consensus.storage.storage import StorageDamaged, StorageFailed, StorageFull
@@ -140,9 +140,9 @@ class DiskStore:
             self._failed = True
             raise
 
-    def replace_configurations(self, data: bytes, snapshot: SnapshotMeta | None) -> None:
+    def replace_configurations(self, data: bytes, snapshot: SnapshotMeta | None, state: HardState) -> None:
         """As ``LmdbStore.replace_configurations``."""
-        self._tree.replace_configurations(data, snapshot)
+        self._tree.replace_configurations(data, snapshot, state)
 
     def close(self) -> None:
         if not self._failed:

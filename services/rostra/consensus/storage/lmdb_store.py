@@ -332,10 +332,11 @@ class LmdbStore:
                     while cursor.first() and _KEY.unpack(cursor.key())[0] <= self._deleted_to:
                         cursor.delete()
 
-    def replace_configurations(self, data: bytes, snapshot: SnapshotMeta | None) -> None:
-        """Replaces every configuration in the log by this one, and makes ``snapshot`` the latest one. Only for manual recovery, before the
+    def replace_configurations(self, data: bytes, snapshot: SnapshotMeta | None, state: HardState) -> None:
+        """Replaces every configuration in the log by this one, and stores ``snapshot`` and ``state``. Only for manual recovery, before the
         server uses the store."""
         with self._file.environment.begin(write=True) as transaction:
+            self._put(transaction, b"hard_state", _ENCODE(state))
             for key in [bytes(key) for key, _ in transaction.cursor(db=self._file.configurations)]:
                 entry = _decode_entry(_KEY.unpack(key)[0], key, transaction.get(key, db=self._file.log))
                 transaction.put(*_encode_entry(msgspec.structs.replace(entry, data=data)), db=self._file.log)

@@ -1,7 +1,7 @@
 """Manual recovery after a lost quorum: ``peers.json``, as https://developer.hashicorp.com/consul/tutorials/operate-consul/recovery-outage
 describes it. The operator stops every surviving server, gives each the same list of the remaining servers, and starts them again.
 
-The list replaces every configuration in this server's log and snapshot. Nothing else changes: entries keep their index and term, so the
+The list replaces every configuration in this server's log and snapshot, and the term jumps. Entries keep their index and term, so the
 survivors elect a server with the most complete log, as always. Entries that only the lost servers had are lost. The file is removed after
 the recovery.
 """
@@ -28,6 +28,8 @@ from rostra.errors import BadRequest, Conflict
 log = logging.getLogger("rostra.consensus")
 
 FILE: Final = "peers.json"
+SKIPPED_TERMS: Final = 1000
+"""The lost servers may have held elections without this one. Raft cannot distinguish two entries with the same index and term."""
 
 
 class Peer(msgspec.Struct, forbid_unknown_fields=True):
@@ -49,7 +51,8 @@ def recover_from_file(path: Path, store: DiskStore, snapshots: SnapshotStore, no
     configuration = _configuration(path, former, PeerId(node_id, found.store_id))
     data = configuration.encode()
     snapshot = None if found.snapshot is None else _copy(found.snapshot, data, snapshots)
-    store.replace_configurations(data, snapshot)
+    state = msgspec.structs.replace(found.hard_state, term=found.hard_state.term + SKIPPED_TERMS, vote=None)
+    store.replace_configurations(data, snapshot, state)
     path.unlink()
     sync_folder(path.parent)  # otherwise a power cut might restore the file, and the next start would undo later membership changes
     log.warning("recovered the raft configuration by hand", extra={"file": path, "servers": len(configuration.members)})
