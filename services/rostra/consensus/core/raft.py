@@ -416,7 +416,7 @@ class Core:
                 if member.id in self.configuration.voters and responding <= len(changed.voters) // 2:
                     raise Conflict(
                         f"removing {member.id.node_id} would lose the quorum: only {responding} of the {len(changed.voters)} other "
-                        "voters respond. Restart or remove the failed servers first"
+                        "voters respond and have disk space. Restart or remove the failed servers first"
                     )
                 return changed
             case ChangeAction.PROMOTE:
@@ -432,15 +432,18 @@ class Core:
         if self.role is not Role.LEADER or member not in self.configuration.voters:
             return False
         others = [voter for voter in self.configuration.voters if voter != member]
-        missing = [self._progress[voter] for voter in others if not self._is_responding(voter, now)]
+        missing = [self._progress[voter] for voter in others if voter != self.id and not self._is_responding(voter, now)]
         expected = sum(not each.match_index and now - each.contact_at <= self.timing.heartbeat_timeout_s for each in missing)
         responding = len(others) - len(missing)
         return responding <= len(others) // 2 < responding + expected
 
     def _is_responding(self, member: PeerId, now: float) -> bool:
+        """Whether the member would acknowledge a new entry. With a full disk, it answers only heartbeats."""
         if member == self.id:
-            return True
+            return not self.cannot_write
         progress = self._progress[member]
+        if progress.cannot_write:
+            return False
         return progress.state is PeerState.REPLICATE and now - progress.contact_at <= self.timing.heartbeat_timeout_s
 
     def transfer(self, target: PeerId | None, now: float) -> PeerId:

@@ -242,3 +242,17 @@ async def applied_by(machine: Attachment, index: int) -> None:
 
 async def one(data: bytes) -> AsyncIterator[bytes]:
     yield data
+
+
+async def test_a_voter_with_a_full_disk_does_not_count_for_the_quorum_after_a_removal(tmp_path: Path, monkeypatch) -> None:
+    async with cluster(tmp_path) as (network, servers):
+        leader = await leader_of(network)
+        full, healthy = (server for server in servers if server is not leader)
+        await until(lambda: all(each.match_index for each in leader.core.progress.values()))
+        monkeypatch.setattr(full._store._tree, "free_bytes", lambda: 0)
+        await leader.propose([b"a"])
+        await until(lambda: leader.core.progress[full.core.id].cannot_write)
+        with pytest.raises(Conflict, match="would lose the quorum"):
+            await leader.change_membership(ChangeAction.REMOVE, Member(healthy.core.id, Suffrage.VOTER))
+        await leader.change_membership(ChangeAction.REMOVE, Member(full.core.id, Suffrage.VOTER))
+        places(await leader.propose([b"b"]))
