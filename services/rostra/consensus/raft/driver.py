@@ -536,6 +536,8 @@ class Consensus:
             async with asyncio.timeout(timeout_s):
                 async for leadership in self.watch_leadership():
                     if leadership.term > term and leadership.leader is not None:
+                        if leadership.leader == self.core.id or to not in (None, leadership.leader):
+                            raise Timeout(f"the target did not take over leadership in time: {leadership.leader_name} was elected")
                         return leadership
                     if self.core.role is Role.LEADER and self.core.term == term and self.core.transfer_target is None:
                         break

@@ -17,7 +17,7 @@ from rostra.consensus.raft.membership import RaftMembership
 from rostra.consensus.service.attachment import Attachment, Entries, Restore
 from rostra.consensus.service.proposals import Outcome
 from rostra.consensus.storage.disk_store import DiskStore
-from rostra.errors import BadRequest, Busy, Conflict, NoLeader, NotLeader, UnknownOutcome
+from rostra.errors import BadRequest, Busy, Conflict, NoLeader, NotLeader, Timeout, UnknownOutcome
 from rostra.v1.consensus_pb2 import GetConfigurationRequest
 from tests.support.waiting import until
 
@@ -256,3 +256,14 @@ async def test_a_voter_with_a_full_disk_does_not_count_for_the_quorum_after_a_re
             await leader.change_membership(ChangeAction.REMOVE, Member(healthy.core.id, Suffrage.VOTER))
         await leader.change_membership(ChangeAction.REMOVE, Member(full.core.id, Suffrage.VOTER))
         places(await leader.propose([b"b"]))
+
+
+async def test_a_transfer_fails_if_its_target_does_not_win_the_election(tmp_path: Path, monkeypatch) -> None:
+    async with cluster(tmp_path) as (network, servers):
+        leader = await leader_of(network)
+        target = next(server for server in servers if server is not leader)
+        await leader.propose([b"a"])
+        await until(lambda: leader.core.progress[target.core.id].match_index == leader.core.log.last_index)
+        monkeypatch.setattr(target._store._tree, "free_bytes", lambda: 0)
+        with pytest.raises(Timeout):
+            await leader.transfer_leadership(target.core.id)
