@@ -905,11 +905,12 @@ class Core:
         self.wall.heard(request.sender, request.clock_ms, now)
         if entries and self.log.unstable_bytes > self.options.max_unstable_bytes:
             return  # The disk is too slow. Dropping the append is safe, since the leader repeats it.
-        if previous < self.commit_index and entries:
-            # The entries that are committed here match the leader's log (leader completeness), so only the rest must be compared.
-            entries = entries[self.commit_index - previous :]
-            previous = min(self.commit_index, request.previous_index + len(request.entries))
-        elif previous > self.commit_index and self.log.term(previous) != request.previous_term:
+        if previous <= self.commit_index:
+            skipped = min(self.commit_index - previous, len(entries))
+            previous += skipped
+            self._require_same_history(previous, entries[skipped - 1].term if skipped else request.previous_term)
+            entries = entries[skipped:]
+        elif self.log.term(previous) != request.previous_term:
             if request.round != NO_ANSWER:
                 self._reject_append(request, promise_s)
             return
@@ -936,6 +937,17 @@ class Core:
             self._outbox.append(acknowledgement)
         elif waiting is None or waiting.term != self.term or waiting.match_index <= last_new:
             self._acknowledgement = acknowledgement
+
+    def _require_same_history(self, index: int, term: int) -> None:
+        """Raises ``Contradiction`` unless the leader's entry can be the one that is committed here. A leader has all committed entries
+        (section 3.6), except after a recovery with ``peers.json`` or a storage rollback."""
+        own = self.log.term(index)
+        is_possible = term <= self.log.base_term if own is None else term == own
+        if not is_possible:
+            raise messages.Contradiction(
+                "the leader lacks entries that this server has committed, as after a recovery with peers.json. Stop this server, move "
+                "its data away, and start it with an empty data directory"
+            )
 
     def _is_term_durable(self) -> bool:
         return self._written_state[0] == self.term and self.writes_completed >= self._state_write
@@ -994,6 +1006,8 @@ class Core:
                 self.clock.set(meta.time_ns, now)
                 self._emit(events.SnapshotRestored(meta.index, meta.term))
                 self._continue_after(meta, configuration)
+        else:
+            self._require_same_history(meta.index, meta.term)
         self._send_when_durable(
             messages.AppendResponse(
                 *self._header(message.sender),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import cast
@@ -17,6 +18,7 @@ from rostra.consensus.raft.membership import RaftMembership
 from rostra.consensus.service.attachment import Attachment, Entries, Restore
 from rostra.consensus.service.proposals import Outcome
 from rostra.consensus.storage.disk_store import DiskStore
+from rostra.consensus.storage.recovery import recover_from_file
 from rostra.errors import BadRequest, Busy, Conflict, NoLeader, NotLeader, Timeout, UnknownOutcome
 from rostra.v1.consensus_pb2 import GetConfigurationRequest
 from tests.support.waiting import until
@@ -267,3 +269,27 @@ async def test_a_transfer_fails_if_its_target_does_not_win_the_election(tmp_path
         monkeypatch.setattr(target._store._tree, "free_bytes", lambda: 0)
         with pytest.raises(Timeout):
             await leader.transfer_leadership(target.core.id)
+
+
+async def test_a_server_that_led_without_the_survivor_of_a_recovery_does_not_mix_their_logs(tmp_path: Path, caplog) -> None:
+    async with cluster(tmp_path) as (network, _):
+        survivor = await leader_of(network)
+        await network.stop(survivor)
+        lost = await leader_of(network)
+        for command in (b"lost", b"too"):
+            await lost.propose([command])
+        for server in list(network.servers.values()):
+            await network.stop(server)
+        name, file = survivor.core.id.node_id, tmp_path / "peers.json"
+        file.write_text(json.dumps([{"id": name, "address": ""}]))
+        parts = network.parts(name)
+        recover_from_file(file, **parts, node_id=name)
+        parts["store"].close()
+        network.start(name)
+        leader = await leader_of(network)
+        await leader.propose([b"a", b"b", b"c"])
+        network.start(lost.core.id.node_id)
+        await leader.change_membership(ChangeAction.ADD_LEARNER, Member(lost.core.id, Suffrage.LEARNER))
+        progress = leader.core.progress[lost.core.id]
+        await until(lambda: progress.match_index or "contradicts the state" in caplog.text)
+        assert not progress.match_index
