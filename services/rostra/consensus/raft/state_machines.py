@@ -98,6 +98,8 @@ class StateMachines(Attachments):
     def look(self, now: float) -> None:
         """As ``Attachments.look``. A stalled server leaves the next election to the others."""
         super().look(now)
+        if self.deadline <= self._clock():  # a sole voter has no timer for a primary that attached after its last turn
+            self._driver.wake()
         core = self.core
         holds_back_s = core.timing.heartbeat_timeout_s if self.stalls.stalled is not None and len(core.configuration.voters) > 1 else 0.0
         if holds_back_s != core.holds_back_s:

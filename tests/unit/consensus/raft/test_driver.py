@@ -20,6 +20,7 @@ from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.snapshots import MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore, StorageFailed, StorageFull
 from rostra.errors import BadRequest, Busy, Conflict, NotLeader, NotReady
+from tests.support.waiting import until
 
 from .single_server import Open, chunks, commands_until, last_index, leading, running, until_leader
 from .single_server import open_stores as open_stores
@@ -252,3 +253,16 @@ async def test_the_timer_moves_only_if_it_would_be_late_or_much_too_early(
         monkeypatch.setattr(type(consensus.core), "deadline", each)
         consensus._arm_timer(loop)
     assert armed[-1] == fires_at
+
+
+@pytest.mark.ci
+async def test_a_sole_voter_with_a_full_disk_asks_a_catalog_that_attaches_later_for_a_snapshot(tmp_path: Path, monkeypatch) -> None:
+    store = DiskStore(tmp_path)
+    async with leading(lambda: (store, MemorySnapshots())) as consensus:
+        end = last_index(await consensus.propose([bytes(2 << 20)]))
+        monkeypatch.setattr(store._tree, "free_bytes", lambda: 10 << 20)
+        consensus.propose_if_leader([b"waits for space"])
+        await until(lambda: consensus.core.cannot_write and not consensus._woken and consensus._timer is None)
+        attachment = consensus.state_machines.attach(cluster_id="", applied_index=end, applied_term=consensus.core.term, primary=True)
+        consensus.state_machines.look(0.0)
+        assert await asyncio.wait_for(anext(attachment), 30) == SnapshotWanted(end)
