@@ -27,7 +27,7 @@ from msgspec import Struct
 from rostra.common.model.consensus import encode_date
 from rostra.consensus.core import events, messages
 from rostra.consensus.core.clock import LogClock, WallClocks
-from rostra.consensus.core.configuration import Configuration, ConfigurationHistory, decode_configuration
+from rostra.consensus.core.configuration import Configuration, ConfigurationHistory, check_configuration, decode_configuration
 from rostra.consensus.core.grants import GivenGrants, HeldGrant
 from rostra.consensus.core.lease import CLOCK_RATE_MARGIN, SendTimes
 from rostra.consensus.core.log import Log, LogReader, size_of
@@ -471,8 +471,7 @@ class Core:
         configuration, which takes the place of the entry."""
         if self.log.last_index or self.cluster_id or self.term:
             raise Conflict("this store is not empty: it cannot start a new cluster")
-        assert configuration.cluster_id
-        assert configuration.voters
+        check_configuration(configuration.encode())
         self.cluster_id = configuration.cluster_id
         self.term, self._common_level = 1, common_level
         if after is None:

@@ -266,3 +266,10 @@ async def test_a_sole_voter_with_a_full_disk_asks_a_catalog_that_attaches_later_
         attachment = consensus.state_machines.attach(cluster_id="", applied_index=end, applied_term=consensus.core.term, primary=True)
         consensus.state_machines.look(0.0)
         assert await asyncio.wait_for(anext(attachment), 30) == SnapshotWanted(end)
+
+
+async def test_a_bootstrap_without_a_voter_is_refused_and_changes_nothing() -> None:
+    async with running(MemoryStore(), MemorySnapshots()) as consensus:
+        with pytest.raises(BadRequest, match="at least one voter"):
+            consensus.bootstrap(members=[Member(consensus.core.id, Suffrage.LEARNER)])
+        assert consensus.bootstrap()
