@@ -67,8 +67,8 @@ class LocalState:
         self._spellings = Spellings()
         self._no_ttl_before = math.inf
         self._has_awaited = False
-        self._defined_services: frozenset[str] = frozenset()
-        self._defined_checks: frozenset[str] = frozenset()
+        self._defined_services: set[str] = set()
+        self._defined_checks: set[str] = set()
         self._origins: dict[str, Origin] = {}
         """The origin of each entry that a source other than the files defines, by key."""
         self._keys_of: dict[Origin, tuple[str, ...]] = {}
@@ -93,6 +93,8 @@ class LocalState:
         other._aliases = dict(self._aliases)
         other._timed = dict(self._timed)
         other._spellings = self._spellings.copy()
+        other._defined_services = set(self._defined_services)
+        other._defined_checks = set(self._defined_checks)
         other._origins = dict(self._origins)
         other._keys_of = dict(self._keys_of)
         other._early_checks = dict(self._early_checks)
@@ -563,7 +565,7 @@ class LocalState:
             self.register_check(check, now)
         for key, token in definitions.tokens.items():
             self._keep_token(key, token)
-        self._defined_services, self._defined_checks = frozenset(services), frozenset(check_ids)
+        self._defined_services, self._defined_checks = set(services), check_ids
         self._follow_aliases(now)
 
     def _keep_token(self, key: str, token: str) -> None:
@@ -575,6 +577,7 @@ class LocalState:
     def _hold_service(self, service: Service, token: str) -> None:
         self._on_service_change()
         self._services[service.id] = ServiceState(service, service)
+        self._defined_services.discard(service.id)
         self._keep_token(node_service_key(service.id), token)
         self._spellings.add(node_service_key(service.id), service.id)
         self._changes.add(node_service_key(service.id))
@@ -606,6 +609,7 @@ class LocalState:
         self._spellings.add(node_check_key(check.check_id), check.check_id)
         if check.definition.alias_service or check.definition.alias_node:
             self._aliases[check.check_id] = None
+        self._defined_checks.discard(check.check_id)
         self._keep_token(node_check_key(check.check_id), token)
         self._first_outputs[check.check_id] = False
         self._changes.add(node_check_key(check.check_id))

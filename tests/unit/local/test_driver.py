@@ -121,3 +121,16 @@ async def test_ids_that_differ_only_in_case_are_named_in_the_log(tmp_path: Path,
             await life.driver.change(lambda state, now, service=service: state.register_service(service, now=now))
     said = [(vars(record)["service"], vars(record)["other"]) for record in caplog.records if "upper and lower case" in record.message]
     assert said == [("pay-1", "Pay-1")]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("reloads", [True, False])
+async def test_a_registration_outlives_the_file_that_had_its_id(tmp_path: Path, reloads: bool) -> None:
+    files = Definitions([(Service("web", "web", port=99), [ttl("w"), ttl("only in the file")])], [ttl("disk")])
+    async with living(tmp_path, definitions=files) as life:
+        await life.driver.change(lambda state, now: state.register_service(WEB, [ttl("w")], now=now))
+        await life.driver.change(lambda state, now: state.register_check(ttl("disk"), now))
+        if reloads:
+            await life.driver.change(lambda state, now: state.define(Definitions(), now))
+    async with living(tmp_path) as life:
+        assert (life.driver.state.services(), list(life.statuses)) == ({"web": WEB}, ["disk", "w"])
