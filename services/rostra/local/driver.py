@@ -133,15 +133,19 @@ class LocalDriver:
         ``with_scripts``. Raises ``RostraError``."""
 
         def take(state: LocalState, kept: dict[str, Registered], now: float) -> None:
-            state.define(definitions, now)
             entries = [record.entry for record in kept.values()]
+            services = [entry for entry in entries if isinstance(entry, Service)]
+            # A check in a file may belong to a stored service, which must exist first.
+            needed = {check.service_id for check in definitions.checks}
+            state.restore([service for service in services if service.id in needed], (), now)
+            state.define(definitions, now)
             checks = [entry for entry in entries if isinstance(entry, Check)]
             for check in checks:
                 if is_script(check) and not with_scripts:
                     log.warning("check is not restored: scripts are disabled on this agent", extra={"check": check.check_id})
             wanted = [check for check in checks if with_scripts or not is_script(check)]
             tokens = {key: record.token for key, record in kept.items()}
-            for error in state.restore([entry for entry in entries if isinstance(entry, Service)], wanted, now, tokens):
+            for error in state.restore(services, wanted, now, tokens):
                 log.warning("registration is not restored", extra={"reason": error})
             for check_id, status, output, left_s in (*self._ttl_states.load(self._wall()), *self._results.load(self._wall())):
                 state.restore_status(check_id, status, output, left_s, now)

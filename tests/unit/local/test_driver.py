@@ -134,3 +134,13 @@ async def test_a_registration_outlives_the_file_that_had_its_id(tmp_path: Path, 
             await life.driver.change(lambda state, now: state.define(Definitions(), now))
     async with living(tmp_path) as life:
         assert (life.driver.state.services(), list(life.statuses)) == ({"web": WEB}, ["disk", "w"])
+
+
+@pytest.mark.ci
+async def test_the_agent_restarts_with_a_check_in_a_file_for_a_registered_service(tmp_path: Path) -> None:
+    files = Definitions(checks=[ttl("added", service_id="web")])
+    async with living(tmp_path) as life:
+        await life.driver.change(lambda state, now: state.register_service(WEB, [ttl("w")], token="secret", now=now))
+        await life.driver.change(lambda state, now: state.define(files, now))
+    async with living(tmp_path, definitions=files) as life:
+        assert (life.driver.state.token(WEB), list(life.statuses)) == ("secret", ["added", "w"])
