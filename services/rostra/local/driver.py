@@ -228,14 +228,19 @@ class LocalDriver:
         return self._credentials.for_registration(own, is_defined=check is not None and self.state.is_defined(check)).secrets[0]
 
     def _observed(self, check_id: str, outcome: Outcome) -> None:
-        self._results.observed(check_id)
+        self._forget_stored_status(check_id)
         self.state.observe(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
         self._changed()
 
     def _followed(self, check_id: str, outcome: Outcome) -> None:
-        self._results.observed(check_id)
+        self._forget_stored_status(check_id)
         self.state.follow(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
         self._changed()
+
+    def _forget_stored_status(self, check_id: str) -> None:
+        if not self._results.has_observed(check_id):  # it may have been a TTL check
+            self._ttl_states.forget(check_id)
+        self._results.observed(check_id)
 
     def _changed(self) -> Set[str]:
         """Passes all changes since the last call to the check runs, the push and the waiting callers. Returns their keys."""

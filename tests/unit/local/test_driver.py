@@ -144,3 +144,15 @@ async def test_the_agent_restarts_with_a_check_in_a_file_for_a_registered_servic
         await life.driver.change(lambda state, now: state.define(files, now))
     async with living(tmp_path, definitions=files) as life:
         assert (life.driver.state.token(WEB), list(life.statuses)) == ("secret", ["added", "w"])
+
+
+@pytest.mark.ci
+async def test_a_crash_does_not_bring_back_the_heartbeat_of_a_check_that_has_run_since(tmp_path: Path) -> None:
+    failing = Check("", "c", "c", definition=CheckDefinition(tcp="no port", interval_s=100.0))
+    async with living(tmp_path) as life:
+        await life.driver.change(lambda state, now: state.register_check(ttl("c"), now))
+        await life.driver.update_ttl("c", HealthStatus.PASSING, "well")
+        await life.driver.change(lambda state, now: state.register_check(failing, now))
+        life.driver._observed("c", critical("refused"))
+    async with living(tmp_path) as life:
+        assert life.statuses == {"c": "critical"}

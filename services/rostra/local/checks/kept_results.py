@@ -39,6 +39,9 @@ class KeptResults:
         self.forget(check_id)
         self._observed.add(check_id)
 
+    def has_observed(self, check_id: str) -> bool:
+        return check_id in self._observed
+
     def forget(self, check_id: str) -> None:
         self._observed.discard(check_id)
         if check_id in self._restored:
