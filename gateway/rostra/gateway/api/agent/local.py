@@ -16,7 +16,7 @@ import msgspec
 from rostra.common.access.hiding import may_hide, may_hide_instances
 from rostra.common.access.levels import Resource
 from rostra.common.filters import CHECK, SERVICE, compile_filter
-from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus, Service
 from rostra.common.rpc.time_slices import CHECK_EVERY, begin_request
 from rostra.errors import NO_TTL, Conflict, NotFound, NoTtl
 from rostra.gateway.api.base.rights import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Right
@@ -46,7 +46,6 @@ HEALTH_VERDICTS: Final = {
 }
 """The end of the error for a check that exists, but takes no heartbeats."""
 AT_REPLICA: Final = {409: "The ID belongs to another instance, or a node has the name of the virtual node.", **OLD_SERVERS}
-_MAINTENANCE: Final = ("_node_maintenance", "_service_maintenance:")
 
 
 class HealthRecord(msgspec.Struct, rename="pascal"):
@@ -295,7 +294,7 @@ class LocalEndpoints(Subject):
 
 def aggregated(checks: Sequence[Check]) -> str:
     """The worst status of the checks. Maintenance is worse than critical."""
-    if any(check.check_id.startswith(_MAINTENANCE) for check in checks):
+    if any(check.check_id == NODE_MAINTENANCE or check.check_id.startswith(SERVICE_MAINTENANCE) for check in checks):
         return "maintenance"
     worst = max((check.status for check in checks), key=lambda status: status.severity, default=HealthStatus.PASSING)
     return worst.value

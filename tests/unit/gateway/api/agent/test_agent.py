@@ -389,3 +389,9 @@ async def test_coordinates_are_those_that_gossip_knows(world: World) -> None:
     assert (await world.get("/v1/coordinate/nodes?segment=none")).text == "[]"
     assert (await world.get("/v1/coordinate/nodes?dc=dc2")).body.startswith(b'[{"Node":"far"')
     assert (await world.get("/v1/coordinate/nodes?dc=dc9")).status == 500
+
+
+async def test_a_check_whose_id_only_starts_like_node_maintenance_is_an_ordinary_check(world: World) -> None:
+    world.agent.services["web"] = Service("web", "web")
+    world.agent.checks["_node_maintenance_window"] = Check("n1", "_node_maintenance_window", "window", HealthStatus.PASSING)
+    assert (await world.get("/v1/agent/health/service/id/web")).status == 200
