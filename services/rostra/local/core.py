@@ -695,6 +695,9 @@ class LocalState:
                 outcome = alias_outcome(self.node.name, service_id, exists=self.service(service_id) is not None, checks=others)
                 output = outcome.output[: self.output_max_size(record.check)]
                 changed |= self._set(check_id, outcome.status, output, now)
+                if record.awaits_result and not any(self._checks[check.check_id].awaits_result for check in others):
+                    self._set_result(check_id, outcome.status, output, now)
+                    changed = True
             if not changed:
                 return
 

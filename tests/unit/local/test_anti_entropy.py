@@ -383,3 +383,16 @@ def test_in_a_move_an_agent_that_cannot_read_the_catalog_sends_a_service_after_t
     assert pair.push(0.0) == ["node info"]
     pair.state.observe("run", HealthStatus.CRITICAL, "", 1.0)
     assert pair.push(1.0) == ["service 'web'"]
+
+
+def test_in_a_move_a_local_alias_holds_its_service_back_only_until_its_target_has_a_result() -> None:
+    pair = Pair()
+    run = Check("", "run", "run", definition=CheckDefinition(tcp="127.0.0.1:1", interval_s=60))
+    pair.state.register_service(WEB, [run], now=0.0)
+    pair.state.register_service(Service("proxy", "proxy"), [Check("", "", "", definition=CheckDefinition(alias_service="web"))], now=0.0)
+    pair.state.await_results()
+    pair.entropy.compare((), 0.0, is_blind=True)
+    pair.state.tick(0.0)
+    assert pair.push(0.0) == ["node info"]
+    pair.state.observe("run", HealthStatus.CRITICAL, "", 1.0)
+    assert sorted(pair.push(1.0)) == ["service 'proxy'", "service 'web'"]
