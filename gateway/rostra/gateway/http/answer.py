@@ -66,6 +66,12 @@ DONE: Final = Answer()
 """Consul's answer to a successful write to the agent: 200 without a body."""
 
 
+def header_text(text: str) -> bytes:
+    """Text for the value of a header. A name may contain anything, so other characters than printable ASCII become question
+    marks."""
+    return bytes(each if 32 <= each < 127 else ord("?") for each in text.encode("ascii", "replace"))
+
+
 def filtered_if(may_hide: bool) -> tuple[Header, ...]:
     """The headers that say whether a list may lack entries."""
     return (FILTERED,) if may_hide else ()

@@ -27,7 +27,7 @@ from rostra.gateway.api.base.refusals import refused_as_in_consul
 from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE, NO_RIGHTS
 from rostra.gateway.api.base.route import DEFAULT_PLACE, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
-from rostra.gateway.http.answer import Answer, Header, HttpError
+from rostra.gateway.http.answer import Answer, Header, HttpError, header_text
 from rostra.gateway.http.bodies import Body
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
@@ -175,7 +175,7 @@ class AclEndpoints(AclSubject):
             stored, warnings = await refused_as_in_consul(setting)
         except NotFound as error:
             raise HttpError(500, str(error)) from None
-        shown = [(b"X-Rostra-Warning", _header_text(warning)) for warning in warnings[:MAX_WARNINGS]]
+        shown = [(b"X-Rostra-Warning", header_text(warning)) for warning in warnings[:MAX_WARNINGS]]
         return self._json(request, acl_record(stored), shown)
 
     async def _show(self, request: Request, kind: AccessKind, record_id: str, name: str = "") -> Answer:
@@ -220,8 +220,3 @@ def _required(name: str, what: str) -> str:
 
 def _read_headers(result: Result[Any]) -> Sequence[Header]:
     return contact_headers(result.index, Contact(known_leader=result.known_leader, last_contact_ms=result.last_contact_ms))
-
-
-def _header_text(text: str) -> bytes:
-    """The text on one line of ASCII."""
-    return "".join(letter if " " <= letter <= "~" else "?" for letter in text).encode()

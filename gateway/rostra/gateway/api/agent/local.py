@@ -31,7 +31,7 @@ from rostra.gateway.api.discovery.records import (
     agent_service_record,
 )
 from rostra.gateway.api.discovery.registrations import agent_service, check_status, local_check
-from rostra.gateway.http.answer import DONE, VARY, Answer, HttpError, StreamedAnswer, filtered_if
+from rostra.gateway.http.answer import DONE, VARY, Answer, HttpError, StreamedAnswer, filtered_if, header_text
 from rostra.gateway.http.bodies import decode_body
 from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.request import Request, optional_flag, prefers_text, required_flag
@@ -215,7 +215,7 @@ class LocalEndpoints(Subject):
         return found
 
     def _health_answer(self, request: Request, value: object, code: int, reason: str) -> Answer:
-        headers = ((b"X-Consul-Reason", reason.encode("latin-1", "replace")),)
+        headers = ((b"X-Consul-Reason", header_text(reason)),)
         if request.parameters.get("format") == "text" or prefers_text(request.headers):
             return Answer(code, ((b"Content-Type", b"text/plain"), VARY, *headers), reason.encode())
         return self._json(request, value, headers, status=code)

@@ -21,7 +21,7 @@ from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.kv import watched
 from rostra.gateway.api.kv.key_lists import list_keys
 from rostra.gateway.api.kv.key_requests import delete_operation, is_list, put_operation, required_key, separator_of, with_clean_key
-from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer
+from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer, header_text
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.render import is_pretty
 from rostra.gateway.http.request import READ_PARAMETERS, ReadOptions, Request, check_read_parameters
@@ -126,9 +126,3 @@ class KeyEndpoints(Subject):
             case _:
                 raise outcome
         return self._encoded(request, body, headers)
-
-
-def header_text(text: str) -> bytes:
-    """Text for the value of a header. The name of a key may contain anything, so other characters than printable ASCII become question
-    marks."""
-    return bytes(each if 32 <= each < 127 else ord("?") for each in text.encode("ascii", "replace"))

@@ -395,3 +395,9 @@ async def test_a_check_whose_id_only_starts_like_node_maintenance_is_an_ordinary
     world.agent.services["web"] = Service("web", "web")
     world.agent.checks["_node_maintenance_window"] = Check("n1", "_node_maintenance_window", "window", HealthStatus.PASSING)
     assert (await world.get("/v1/agent/health/service/id/web")).status == 200
+
+
+@pytest.mark.parametrize("by", ["id", "name"])
+async def test_a_line_break_in_an_unknown_service_adds_no_header(world: World, by: str) -> None:
+    answer = await world.get(f"/v1/agent/health/service/{by}/x%0d%0aExtra:1")
+    assert (answer.status, answer.headers["x-consul-reason"].split(" ")[1]) == (404, "x??Extra:1")
