@@ -168,13 +168,14 @@ class CatalogReads:
             names_read = self._reads.prepare(lookups.services(), options, rights=request.rights)
             if answer := await self._reads.first_answer(self._read_by_catalog(request), names_read):
                 return answer
-        most_instances = MANY_STALE_INSTANCES if options.consistency is Consistency.STALE else MANY_INSTANCES
+        consistency = Consistency.STALE if options.cached else options.consistency
+        most_instances = MANY_STALE_INSTANCES if consistency is Consistency.STALE else MANY_INSTANCES
         attempts = 0
         while True:
             try:
-                reading = await self._reads.reader.read(listed, options.consistency)
+                reading = await self._reads.reader.read(listed, consistency)
             except RostraError as error:
-                if is_for_size(error, options.consistency, self._reads.reader.contact) and (answer := await self._by_catalog(request)):
+                if is_for_size(error, consistency, self._reads.reader.contact) and (answer := await self._by_catalog(request)):
                     return answer
                 raise
             await take_turn("services by instances")  # many requests may have waited for the same barrier

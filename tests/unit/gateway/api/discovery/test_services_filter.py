@@ -59,3 +59,13 @@ async def test_a_service_that_is_new_wakes_who_waits(world: World, query: str) -
     assert await still_blocked(waiting)
     world.hub.apply(Registration(Node("n2", "127.0.0.1", meta={"env": "test"}), service=Service("new", "new")))
     assert (await waiting.receive()).json == {"web": ["b"], "db": [], "new": []}
+
+
+@pytest.mark.parametrize("query", ["node-meta=env:prod", "filter=a+in+ServiceTags"])
+async def test_only_a_cached_read_needs_no_leader(world: World, query: str) -> None:
+    fill(world)
+    before = await world.get(f"/v1/catalog/services?{query}&cached")
+    world.hub.leader = False
+    after = await world.get(f"/v1/catalog/services?{query}&cached")
+    assert after.text == before.text == '{"web":["a"]}'
+    assert (await world.get(f"/v1/catalog/services?{query}")).status == 500
