@@ -20,6 +20,8 @@ from rostra.gateway.http.heads import BAD_ESCAPE
 from rostra.views.callers import EVERYBODY, Rights
 
 MAX_INDEX: Final = 2**64 - 1
+MIN_WAIT_S: Final = 0.001
+"""Servers get the wait time in milliseconds, and 0 means their default."""
 _TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
@@ -146,7 +148,7 @@ def read_options(parameters: Parameters, *, default_wait_s: float, max_wait_s: f
         raise HttpError(400, "Cannot specify ?cached with ?consistent, conflicting semantics.")
     _max_stale(parameters)
     consistency = Consistency.STALE if stale else Consistency.CONSISTENT if consistent else Consistency.DEFAULT
-    return ReadOptions(consistency, cached, index, min(wait_s if wait_s > 0 else default_wait_s, max_wait_s))
+    return ReadOptions(consistency, cached, index, min(max(wait_s, MIN_WAIT_S) if wait_s > 0 else default_wait_s, max_wait_s))
 
 
 def check_read_parameters(request: Request) -> None:
