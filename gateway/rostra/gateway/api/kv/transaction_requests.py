@@ -53,6 +53,7 @@ class KeyBody(Body):
 class NodeRecordBody(Body):
     """A node in a transaction."""
 
+    unserved: ClassVar = ONE_PLACE
     ignored: ClassVar = frozenset({"createindex", "datacenter"})
 
     id: str = field(name="ID", default="")

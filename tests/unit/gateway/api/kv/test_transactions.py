@@ -112,3 +112,9 @@ async def test_a_value_has_the_forms_that_consul_takes_and_its_place_is_not_drop
     answer = await world.put("/v1/txn", json.dumps([{"KV": {"Verb": "set", "Key": "k", **fields}}]))
     record = world.hub.state.store.keys.get(b"k")
     assert (answer.status, record and record.value) == (200 if stored else 400, stored)
+
+
+@pytest.mark.parametrize(("partition", "status"), [("default", 200), ("other", 400)])
+async def test_a_node_may_name_only_the_default_partition(world: World, partition: str, status: int) -> None:
+    node = {"Node": "ext", "Address": "127.0.0.1", "Partition": partition, "PeerName": ""}
+    assert (await world.put("/v1/txn", json.dumps([{"Node": {"Verb": "set", "Node": node}}]))).status == status
