@@ -20,7 +20,7 @@ class Rules:
     """The rules of one door. ``headers`` are added to each answer."""
 
     def __init__(self, settings: GatewaySettings) -> None:
-        configured = ((name.encode("latin-1"), value.encode("latin-1")) for name, value in settings.response_headers.items())
+        configured = ((_header_bytes(name), _header_bytes(value)) for name, value in settings.response_headers.items())
         self.headers: tuple[Header, ...] = ((ACL_POLICY, settings.acl_default_policy.encode()), *configured)
         self._blocked = tuple(settings.block_endpoints)
         self.blocks_paths = bool(self._blocked)
@@ -55,3 +55,11 @@ class Rules:
         except ValueError:
             return not client  # a unix socket: its permissions control the access
         return any(address in network for network in self._writers)
+
+
+def _header_bytes(text: str) -> bytes:
+    """Encodes the text in Latin-1, which most clients assume, or in UTF-8 if it has other characters."""
+    try:
+        return text.encode("latin-1")
+    except UnicodeEncodeError:
+        return text.encode()
