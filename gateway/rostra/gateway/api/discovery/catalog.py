@@ -138,7 +138,6 @@ class CatalogRoutes(Subject):
             settings = replace(self._settings, datacenter=datacenter, node_name="")
             coordinates = partial(self._backends.datacenters.coordinates, datacenter)
             reads = Reads(views, self._backends.lists.of(datacenter), coordinates, settings)
-            reads.query_slots = self._query_slots
             found = self._others[datacenter] = (reads, CatalogReads(reads, settings))
         return found
 

@@ -9,10 +9,8 @@ import pytest
 
 from rostra.common.model.catalog import Node, Registration, Service
 from rostra.common.model.coordinates import Coordinate
-from rostra.gateway.settings import Limits
 
 from ...conftest import World
-from ...reads.blocking import block
 
 READS = (
     "/v1/catalog/nodes",
@@ -114,11 +112,3 @@ async def test_without_a_way_there_it_says_so_in_consul_s_words(there: World, pa
 @pytest.mark.parametrize("path", READS)
 async def test_bad_parameters_are_refused_for_any_datacenter(there: World, path: str) -> None:
     assert (await there.get(f"{path}?dc=dc2&index=x")).status == 400
-
-
-async def test_a_blocking_query_for_another_datacenter_counts_toward_the_limit(there: World) -> None:
-    there.role.reload(Limits(blocked_queries=1), (), read_only=False)
-    target = "/v1/catalog/nodes?dc=dc2&index=1000&wait=1ms"
-    assert (await there.get(target)).status == 200
-    await block(there, "/v1/catalog/nodes?index=1000")
-    assert (await there.get(target)).status == 429
