@@ -107,7 +107,8 @@ class Connection(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self._is_writable = True
-        self._work()
+        if not self._is_scheduled:
+            self._work()
 
     def close(self) -> None:
         """Aborts the connection. Waiting questions get no response."""
@@ -182,10 +183,11 @@ class Connection(asyncio.Protocol):
             self._transport.write(len(response).to_bytes(2, "big") + response)
 
     def _regulate(self) -> None:
-        """Pauses reading while no more questions can be taken."""
-        if self._transport is None or self._transport.is_closing() or self._may_take() == self._is_reading:
+        """Pauses reading while no more questions can be taken, or while the buffer has questions for the next turn."""
+        needs_data = self._may_take() and not self._is_scheduled
+        if self._transport is None or self._transport.is_closing() or needs_data == self._is_reading:
             return
-        self._is_reading = self._may_take()
+        self._is_reading = needs_data
         if self._is_reading:
             self._transport.resume_reading()
         else:

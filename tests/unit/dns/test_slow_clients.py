@@ -1,14 +1,18 @@
-"""A TCP connection is not idle while its client reads responses."""
+"""TCP clients that read slowly, or send faster than the agent responds."""
 
 from __future__ import annotations
+
+from itertools import groupby
+from unittest.mock import Mock
 
 import pytest
 
 from tests.support.slow_client import STEP_BYTES, slow_client
 from tests.support.virtual_time import skip
+from tests.support.waiting import until
 
 from .conftest import HOST
-from .exchanges import frame
+from .exchanges import frame, small_catalog
 from .support import Catalog, make_instance
 
 pytestmark = pytest.mark.ci
@@ -36,3 +40,16 @@ async def test_only_a_client_that_stops_reading_is_disconnected(start, keeps_rea
             client.socket.sendall(frame("web.service.consul", 2))
             await client.read_up_to(size * (QUERIES + 1))
             assert len(client.received) == size * (QUERIES + 1)
+
+
+async def test_no_data_is_read_while_received_queries_await_their_turn(start):
+    running = await start(small_catalog())
+    await until(lambda: running.role.ready)
+    transport = Mock(**{"get_extra_info.return_value": (HOST, 1), "is_closing.return_value": False})
+    connection = running.role._driver._connect()
+    connection.connection_made(transport)
+    connection.data_received(frame("web.service.consul", 1) * QUERIES)
+    await until(lambda: transport.write.call_count == QUERIES)
+    calls = [name for name, *_ in transport.method_calls if name in ("write", "pause_reading", "resume_reading")]
+    assert [name for name, _ in groupby(calls)] == ["write", "pause_reading", "write", "resume_reading"]
+    connection.connection_lost(None)
