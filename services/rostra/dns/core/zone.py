@@ -144,7 +144,7 @@ class Zone:
         node, service, status = instance.node, instance.service, instance.status
         tagged = {} if service.address else node.tagged_addresses
         if service.tagged_addresses:
-            tagged = {tag: place.address for tag, place in service.tagged_addresses.items()}
+            tagged = dict(tagged) | {tag: place.address for tag, place in service.tagged_addresses.items()}
         addresses = _addresses(service.address or node.address, tagged, self.service_ttl_s(service.name))
         is_passing = status is HealthStatus.PASSING
         left_out = None if is_passing or self._usable.admits_status(status) else _WHY_LEFT_OUT[status]

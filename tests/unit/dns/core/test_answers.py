@@ -340,3 +340,11 @@ def test_each_quirk_of_consul_can_be_had_back(catalog: Catalog) -> None:
     assert [rrset.ttl for rrset in Asker(catalog, ttls).ask("alias.service.consul").answer] == [9, 9]
     assert [rrset.ttl for rrset in Asker(catalog, ttls).ask("alias.service.consul", "SRV").additional] == [9]
     assert quirky(lenient_questions=True).ask("n1.node.consul", "A", rdclass="CH").rcode() == dns.rcode.NOERROR
+
+
+@pytest.mark.parametrize(("address", "expected"), [("", ["web.service.consul. AAAA fd00::1"]), ("10.0.0.9", [])])
+def test_an_instance_with_a_tagged_address_inherits_both_node_addresses_unless_it_has_its_own(address: str, expected: list[str]) -> None:
+    catalog = Catalog()
+    node = catalog.node("n1", "10.0.0.1", lan_ipv6="fd00::1")
+    catalog.add(make_instance(node, "web", address=address, tagged={"wan": ServiceAddress("192.0.2.1", 80)}))
+    assert Asker(catalog).records("web.service.consul", "AAAA") == expected
