@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from rostra.common.model.catalog import Node, ServiceInstance
+from rostra.common.model.catalog import HealthStatus, Node, ServiceInstance
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
 from rostra.dns.core.choices import Choice, Choices
 from rostra.dns.core.common_answers import address_bodies, empty_name, no_data, records_of
@@ -61,8 +61,11 @@ def answer_name_server(question: Question) -> Answer:
 
 
 def _servers(question: Question) -> list[Node]:
+    """Returns the servers that are not critical, or else all: a zone needs a name server."""
     view = question.view_reader.view(SERVERS)
-    return [instance.node for instance in view.values() if isinstance(instance, ServiceInstance)]
+    servers = [instance for instance in view.values() if isinstance(instance, ServiceInstance)]
+    healthy = [server for server in servers if server.status is not HealthStatus.CRITICAL]
+    return [server.node for server in healthy or servers]
 
 
 def _name_servers(question: Question, owner: bytes) -> tuple[tuple[Record, ...], tuple[Record, ...]]:

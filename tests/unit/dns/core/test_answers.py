@@ -348,3 +348,13 @@ def test_an_instance_with_a_tagged_address_inherits_both_node_addresses_unless_i
     node = catalog.node("n1", "10.0.0.1", lan_ipv6="fd00::1")
     catalog.add(make_instance(node, "web", address=address, tagged={"wan": ServiceAddress("192.0.2.1", 80)}))
     assert Asker(catalog).records("web.service.consul", "AAAA") == expected
+
+
+def test_a_failed_server_is_a_name_server_only_if_all_have_failed() -> None:
+    catalog = Catalog()
+    asker = Asker(catalog)
+    catalog.add(make_instance(catalog.node("down", "10.0.0.1"), "consul", status=CRITICAL))
+    assert asker.records("consul", "NS") == ["consul. NS down.node.dc1.consul."]
+    catalog.add(make_instance(catalog.node("up", "10.0.0.2"), "consul", status=WARNING))
+    assert asker.records("consul", "NS") == ["consul. NS up.node.dc1.consul."]
+    assert asker.records("ns.consul") == ["ns.consul. A 10.0.0.2"]
