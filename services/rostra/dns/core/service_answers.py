@@ -137,7 +137,7 @@ def _alias(question: Question, hosts: Sequence[InstanceRecords], ttl_s: float) -
         distance = question.distance
         nearest_s = min(distance(instance.node) for instance in hosts)
         hosts = [instance for instance in hosts if distance(instance.node) == nearest_s]
-    weights = [max(instance.weight, 1) for instance in hosts]
-    (chosen,) = question.source.choices(hosts, weights)
+    weights = [instance.weight for instance in hosts]
+    (chosen,) = question.source.choices(hosts, weights if any(weights) else None)
     answer = alias_to(chosen.addresses, ttl_s)
     return answer if len(hosts) == 1 else replace(answer, is_cacheable=False)

@@ -9,7 +9,7 @@ import dns.rcode
 import pytest
 
 from rostra.common.dns_config import Compatibility, SoaSettings
-from rostra.common.model.catalog import ServiceAddress
+from rostra.common.model.catalog import ServiceAddress, Weights
 from rostra.dns.core.settings import DnsSettings
 
 from ..support import CRITICAL, WARNING, Asker, Catalog, lines, make_instance
@@ -358,3 +358,13 @@ def test_a_failed_server_is_a_name_server_only_if_all_have_failed() -> None:
     catalog.add(make_instance(catalog.node("up", "10.0.0.2"), "consul", status=WARNING))
     assert asker.records("consul", "NS") == ["consul. NS up.node.dc1.consul."]
     assert asker.records("ns.consul") == ["ns.consul. A 10.0.0.2"]
+
+
+def test_a_host_name_without_weight_is_the_alias_only_if_no_other_has_one() -> None:
+    catalog = Catalog()
+    asker = Asker(catalog)
+    catalog.add(make_instance(catalog.node("a", "a.example"), "db", status=WARNING, weights=Weights(passing=1, warning=0)))
+    assert asker.records("db.service.consul") == ["db.service.consul. CNAME a.example."]
+    catalog.add(make_instance(catalog.node("b", "b.example"), "db"))
+    for _ in range(10):
+        assert asker.records("db.service.consul") == ["db.service.consul. CNAME b.example."]
