@@ -24,7 +24,7 @@ from rostra.dns.core.choices import Distance
 from rostra.dns.core.core import Core, OtherDatacenter, Outcome, OutsideName, RemoteTargets
 from rostra.dns.core.found_queries import NO_QUERIES, FoundQueries, FoundQuery, MissingQuery
 from rostra.dns.core.view_reader import GetView, MissingView
-from rostra.dns.core.wire import Rcode, Transport
+from rostra.dns.core.wire import Rcode, Transport, parse_request
 from rostra.dns.freshness import Freshness
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.rate_limit import RateLimit
@@ -215,7 +215,7 @@ class Responder:
             match outcome:
                 case MissingQuery():
                     try:
-                        found[outcome.query] = await self._run(outcome.query, client)
+                        found[outcome.query] = await self._run(outcome.query, _origin(message, client))
                     except RostraError as error:
                         return self._fail(message, transport, _reason(error), client)
                     outcome = self._respond(message, transport, self._with(here), client, found=found)
@@ -229,7 +229,7 @@ class Responder:
                 case OtherDatacenter():
                     return await self._forward(outcome.datacenter, message, transport, client)
                 case RemoteTargets():
-                    answer = await (self._home or self)._with_remote_targets(outcome.answer, client)
+                    answer = await (self._home or self)._with_remote_targets(outcome.answer, _origin(message, client))
                     outcome = self.core.finish(outcome.request, answer, transport, recursion=self._recursion.serves(client))
                 case OutsideName():
                     answer = await self._recursion.complete(outcome, self._shares)
@@ -408,6 +408,14 @@ async def render(views: Sequence[View], render: Callable[[Entry], object]) -> No
     """Renders the entries of these views that are not rendered yet, in slices of a millisecond."""
     async for _ in in_slices(chain.from_iterable(view.frozen().rendered(render) for view in views)):
         pass
+
+
+def _origin(message: bytes, client: str) -> str:
+    """Returns the address for ``_ip`` in a prepared query. A forwarder can name its own client (RFC 7871), which grants nothing."""
+    request = parse_request(message)
+    if request is None or request.edns is None:
+        return client
+    return request.edns.client_address or client
 
 
 def _no_view(topic: Topic) -> View | None:

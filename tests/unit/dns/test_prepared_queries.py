@@ -8,6 +8,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
+import dns.edns
 import dns.message
 import dns.rcode
 import pytest
@@ -217,3 +218,17 @@ async def test_a_query_is_as_fresh_as_the_leader_until_the_catalog_has_caught_up
     world.catalog.node("n1")
     assert (await world.ask("none.query.consul")).rcode() == dns.rcode.NXDOMAIN
     assert world.queries.levels == [Consistency.DEFAULT, Consistency.DEFAULT, Consistency.STALE]
+
+
+@pytest.mark.parametrize(
+    ("address", "bits", "client", "scope"),
+    [("10.0.0.2", 32, "10.0.0.2", 32), ("fd00::2", 128, "fd00::2", 128), ("10.0.0.0", 24, "10.9.9.9", 0), ("fd00::", 32, "10.9.9.9", 0)],
+)
+async def test_a_forwarder_names_its_client_with_a_whole_address_as_subnet(address: str, bits: int, client: str, scope: int) -> None:
+    world = World()
+    world.queries.put("q", make_instance(NEAR, "web"), is_sorted=True)
+    for name, expected in (("q.query.consul", scope), ("web.service.consul", 0)):
+        query = dns.message.make_query(name, "A", options=[dns.edns.ECSOption(address, bits)])
+        response = dns.message.from_wire(await world.responder.answer(query.to_wire(), Transport.UDP, "10.9.9.9"))
+        assert response.options[0] == dns.edns.ECSOption(address, bits, expected)
+    assert [asked[3] for asked in world.queries.asked] == [Asker("agent", client)]

@@ -218,6 +218,8 @@ class Core:
             return missing.with_traceback(None)  # with the frame of the caller, which keeps the outcome, it would be a cycle
         if cut_off and answer.authoritative:
             answer = replace(answer, error=_stale(answer))
+        if (found or answer.remote) and request.edns is not None and request.edns.client_address:  # a remote target may be a query too
+            request = replace(request, edns=replace(request.edns, is_for_client=True))
         if answer.remote:
             return RemoteTargets(request, answer)
         if answer.outside is not None and recursion and request.recursion_desired:

@@ -328,11 +328,12 @@ def _error_size(error: ExtendedError) -> int:
 
 
 def _pack_opt(edns: Edns, error: ExtendedError | None, rcode: Rcode, settings: DnsSettings) -> bytes:
-    """Returns the OPT record for a request that has one (RFC 6891 section 7). The client subnet is returned with scope 0, because the
+    """Returns the OPT record for a request that has one (RFC 6891 section 7). The client subnet is returned with scope 0 if the
     answer is the same for every client (RFC 7871)."""
     options = b""
     if subnet := edns.client_subnet:
-        options += _OPTION.pack(OPTION_CLIENT_SUBNET, len(subnet)) + subnet[:3] + b"\0" + subnet[4:]
+        scope = subnet[2:3] if edns.is_for_client else b"\0"
+        options += _OPTION.pack(OPTION_CLIENT_SUBNET, len(subnet)) + subnet[:3] + scope + subnet[4:]
     if error is not None:
         text = error.text.encode()
         options += _OPTION.pack(OPTION_EXTENDED_ERROR, 2 + len(text)) + error.code.to_bytes(2, "big") + text

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 import struct
+from ipaddress import ip_address
 from typing import Final
 
 from msgspec import Struct
@@ -17,6 +18,8 @@ _TYPE_CLASS: Final = struct.Struct("!HH")
 _RECORD_HEAD: Final = struct.Struct("!HHIH")
 _OPTION_HEAD: Final = struct.Struct("!HH")
 _SOA_NUMBERS: Final = struct.Struct("!5I")
+_ADDRESS_BITS: Final = {1: 32, 2: 128}
+"""By the address family of a client subnet."""
 _MAX_TTL_S: Final = 2**31 - 1
 """A larger TTL counts as 0 (RFC 2181 section 8)."""
 
@@ -91,6 +94,16 @@ class Edns(Struct, frozen=True, gc=False):
     version: int = 0
     dnssec_ok: bool = False
     client_subnet: bytes = b""
+    is_for_client: bool = False
+    """Whether the response may depend on ``client_address``, so that resolvers must not give it to other clients."""
+
+    @property
+    def client_address(self) -> str:
+        """The client subnet if it is a single address; otherwise empty."""
+        subnet = self.client_subnet
+        if not subnet or subnet[2] != _ADDRESS_BITS.get(int.from_bytes(subnet[:2], "big")):
+            return ""
+        return str(ip_address(subnet[4:]))
 
 
 class Request(Struct, frozen=True, gc=False):
@@ -264,7 +277,7 @@ def _check_client_subnet(body: bytes) -> None:
     if len(body) < 4:
         raise _MalformedError
     family, source, scope, address = int.from_bytes(body[:2], "big"), body[2], body[3], body[4:]
-    bits = {1: 32, 2: 128}.get(family, 0)
+    bits = _ADDRESS_BITS.get(family, 0)
     spare = -source % 8
     if scope or source > bits or len(address) != (source + 7) // 8 or (address and address[-1] & ((1 << spare) - 1)):
         raise _MalformedError
