@@ -90,7 +90,7 @@ def _forwarder(
         watch: Any = channel.unary_stream(path)
 
         async def stream(request: bytes, context: Any) -> AsyncGenerator[bytes, None]:
-            take_token(context)
+            _take_stream_caller(context)
             async with contextlib.aclosing(_answers(watch(request), None, context)) as answers:
                 async for answer in answers:
                     yield answer
@@ -99,7 +99,7 @@ def _forwarder(
     exchange: Any = channel.stream_stream(path)
 
     async def both(requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
-        take_token(context)
+        _take_stream_caller(context)
         async with contextlib.aclosing(_answers(exchange(), requests, context)) as answers:
             async for answer in answers:
                 yield answer
@@ -116,6 +116,14 @@ async def _unary(path: str, call: Any, request: bytes, context: Any, limit_s: fl
     except aio.AioRpcError as error:
         await _pass_on(error, context)
     return answer
+
+
+def _take_stream_caller(context: Any) -> None:
+    """Takes over the token, and the client if an agent has named one. An agent's own stream must name none, or it would be rate limited."""
+    take_token(context)
+    client, agent = client_addresses()
+    if agent:
+        CLIENT.set(client)
 
 
 async def _answers(call: Any, requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
