@@ -220,6 +220,8 @@ def _pack(text: str, ipv4: str, ipv6: str, ttl_s: float) -> AddressRecords:
         return AddressRecords(host=pack_name(labels), host_labels=tuple(label.lower() for label in labels)) if labels else _UNUSABLE
     tagged = ipv6 if primary.version == 4 else ipv4
     other = parse_address(plain_address(tagged)[0]) if tagged else None
+    if other is None and isinstance(primary, IPv6Address):
+        other = primary.ipv4_mapped
     first = (address_body(primary, ttl_s),)
     second = () if other is None or other.version == primary.version else (address_body(other, ttl_s),)
     return AddressRecords(first, second) if primary.version == 4 else AddressRecords(second, first)

@@ -368,3 +368,10 @@ def test_a_host_name_without_weight_is_the_alias_only_if_no_other_has_one() -> N
     catalog.add(make_instance(catalog.node("b", "b.example"), "db"))
     for _ in range(10):
         assert asker.records("db.service.consul") == ["db.service.consul. CNAME b.example."]
+
+
+@pytest.mark.parametrize("name", ["n1.node.consul", "web.service.consul"])
+def test_an_ipv4_mapped_address_has_an_a_record(name: str) -> None:
+    catalog = Catalog()
+    catalog.add(make_instance(catalog.node("n1", "::ffff:10.0.0.1"), "web"))
+    assert Asker(catalog).records(name) == [f"{name}. A 10.0.0.1"]
