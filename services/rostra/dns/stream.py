@@ -74,7 +74,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = transport = cast("asyncio.Transport", transport)
         peer = transport.get_extra_info("peername")
-        self._client = peer[0] if peer else "127.0.0.1"  # a unix socket: the client is on this machine
+        self._client = peer[0] if isinstance(peer, tuple) else "127.0.0.1"  # a unix socket: the client is on this machine
         if not self._connections.admit(self, self._client):
             transport.abort()
             return

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
+import socket
 import subprocess
 import sys
 from collections.abc import Awaitable, Callable
@@ -19,7 +21,7 @@ from rostra.dns.recursion import make_recursion
 from rostra.errors import ConfigError
 
 from .conftest import HOST, Running
-from .exchanges import LIMIT_S, ask
+from .exchanges import LIMIT_S, ask, frame, read_frame, small_catalog
 from .support import Catalog, lines, make_instance
 from .upstream import resolver
 
@@ -173,3 +175,15 @@ async def test_a_forwarded_response_that_does_not_fit_is_cut_between_records(sta
     assert response.flags & dns.flags.TC
     assert 490 < len(response.wire) <= 512
     assert response.answer == upstream.records[: len(response.answer)]
+
+
+async def test_a_unix_client_with_a_path_of_its_own_is_local(start, tmp_path):
+    await start(small_catalog(), addresses=(f"unix://{tmp_path}/s",), recursors=("127.0.0.1:1",))
+    with socket.socket(socket.AF_UNIX) as client:
+        client.bind(f"{tmp_path}/c")
+        client.connect(f"{tmp_path}/s")
+        reader, writer = await asyncio.open_unix_connection(sock=client)
+        writer.write(frame("web.service.consul", 1))
+        assert (await read_frame(reader)).answer
+        writer.close()
+        await writer.wait_closed()
