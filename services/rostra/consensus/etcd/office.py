@@ -108,12 +108,13 @@ class Office:
             await self._leave()
 
     async def _wait_at_entrance(self) -> None:
-        """Returns when this server is admitted, or the log has no other server. Then only ``_register`` shows that it is the first."""
+        """Returns when this server may register. It is not admitted yet if the log has no other server, or one with this node's ID: only
+        ``_register`` shows that it is the first, and not a copy."""
         state, entrance = self._state, self._entrance
         while not state.is_admitted and not entrance.is_open:
             await entrance.changes_within(KEEP_ALIVE_S)
             await self._follower.read_to_end(LEASE_S)  # nothing else shows whether etcd answers
-        if self.own.node_id in state.servers or entrance.has_met(state.servers.values()):
+        if self.own.node_id not in state.servers and entrance.has_met(state.servers.values()):
             self._admit()
 
     def _admit(self) -> None:

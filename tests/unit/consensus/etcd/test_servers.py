@@ -364,6 +364,22 @@ async def test_a_second_process_of_a_node_ends_with_a_message() -> None:
         await first.stop()
 
 
+@pytest.mark.parametrize("names", ["a", "ab"])
+@in_virtual_time
+async def test_a_second_process_of_a_node_uses_the_log_only_after_the_first_has_died(names: str) -> None:
+    async with Cluster() as cluster:
+        cluster.start(*names)
+        leader = await cluster.leader()
+        await until(lambda: len(leader.state.servers) == len(names))
+        cluster.servers["first"] = cluster.servers["a"]
+        second = cluster.start("a")
+        with pytest.raises(NoLeader):
+            await propose(second, "x", timeout_s=1)
+        await cluster.stop("first", kill=True)
+        await propose(second, "y")
+        assert commands_in(cluster) == ["y"]
+
+
 @in_virtual_time
 async def test_a_restarted_server_waits_for_the_end_of_its_former_lease() -> None:
     async with Cluster() as cluster:
