@@ -183,6 +183,9 @@ class Office:
             self._back_off.reset()
             self._follower.on_change()
             await self._look_for_removal()
+            if self._is_removed and self.leads and self._state.servers:  # the last server has no successor
+                with contextlib.suppress(RostraError):
+                    await self.resign()
             await asyncio.sleep(KEEP_ALIVE_S)
 
     def _why_useless(self) -> str:

@@ -419,6 +419,19 @@ async def test_members_are_the_running_servers_and_can_only_be_removed() -> None
 
 
 @in_virtual_time
+async def test_a_removed_leader_resigns_as_soon_as_there_is_another_server() -> None:
+    async with Cluster() as cluster:
+        removed = cluster.start("a")
+        await cluster.leader()
+        cluster.store.txn(transaction((), [delete(KEYS.server("a"))]))
+        await asyncio.sleep(2)
+        assert removed.consensus.leadership.is_leader
+        other = cluster.start("b")
+        await asyncio.sleep(2)
+        assert await cluster.leader() is other
+
+
+@in_virtual_time
 async def test_a_server_whose_lease_ended_is_not_taken_for_a_removed_one() -> None:
     """The watch reports the end of its old key, and only much later the new one."""
     async with Cluster() as cluster:
