@@ -21,7 +21,7 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd.access import Access, Changes
 from rostra.consensus.etcd.bootstrap import create_request, name_request
 from rostra.consensus.etcd.failures import Compacted
-from rostra.consensus.etcd.keys import NONCE_BYTES, Batch, Cluster
+from rostra.consensus.etcd.keys import NONCE_BYTES, Batch, Cluster, decode_batch
 from rostra.consensus.etcd.log import PAGE, Behind, Unproven, read_request
 from rostra.consensus.etcd.state import Found, Restored, State
 from rostra.errors import RostraError, Unavailable, Unsupported
@@ -120,7 +120,7 @@ class Follower:
                 continue
             cluster = Cluster(str(uuid.uuid4()), 1)
             if found is Found.NAMELESS:
-                cluster = Cluster(as_renamed(cluster.id), self._level)
+                cluster = Cluster(as_renamed(cluster.id), await self._last_level())
                 request = name_request(state.keys, cluster)
             else:
                 nonce = secrets.token_bytes(NONCE_BYTES)
@@ -129,6 +129,14 @@ class Follower:
                 log.info("cluster created in etcd", extra={"cluster": cluster.id, "prefix": state.keys.prefix})
         self._caught_up.set()
         self.on_change()
+
+    async def _last_level(self) -> int:
+        """Returns the command level of the last batch in etcd. This server's own level would exclude older servers."""
+        keys = self.state.keys
+        listed = await self._access.range(wire_pb2.RangeRequest(key=keys.log_start, range_end=keys.log_end, keys_only=True))
+        last = listed.kvs[-1].key if listed.kvs else keys.log_start
+        found = await self._access.range(wire_pb2.RangeRequest(key=last, range_end=keys.log_end, limit=PAGE))
+        return max((decode_batch(kv).level for kv in found.kvs), default=self._level)
 
     async def _read_page(self) -> wire_pb2.TxnResponse:
         """The next batches. After a failure fewer, at least two: the known one and the next. A busy etcd may be too slow for many large

@@ -481,6 +481,19 @@ async def test_the_level_of_commands_rises_when_every_server_understands_it() ->
         assert isinstance(old.failure, Unsupported)
 
 
+@pytest.mark.parametrize("level", [1, 2])
+@in_virtual_time
+async def test_a_new_cluster_id_keeps_the_level_of_the_log(level: int) -> None:
+    async with Cluster() as cluster:
+        await propose(cluster.start("a", level=level), "x", level=level)
+        await cluster.stop("a")
+        cluster.store.txn(transaction((), [delete(KEYS.cluster)]))
+        await propose(cluster.start("b", level=3), "y")
+        assert cluster.servers["b"].state.level == level
+        await propose(cluster.start("a", level=level), "z")
+        assert commands_in(cluster) == ["x", "y", "z"]
+
+
 # -- another log in the place of this one ----------------------------------------------------------------------------
 
 
