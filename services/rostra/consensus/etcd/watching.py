@@ -42,7 +42,7 @@ class Watch:
     def give_up(self) -> None:
         """Ends the watch. Who begins or reads it gets ``Unavailable``."""
         self._is_given_up = True
-        if self._step is not None:
+        if self._step is not None and not self._step.expired():
             self._step.reschedule(0)
 
     async def _wait_for(self, step: Awaitable[Result]) -> Result:

@@ -163,6 +163,19 @@ async def test_a_watch_that_hangs_as_it_begins_ends_like_a_broken_one_unless_its
         await one.close()
 
 
+async def test_a_watch_can_be_given_up_again_while_it_ends() -> None:
+    """A read, a write and the renewal of the lease may each find a reason."""
+    with socket.create_server(("127.0.0.1", 0)) as hangs:
+        one = Members([f"127.0.0.1:{hangs.getsockname()[1]}"], connect_member)
+        watch = one.watch(WatchCreateRequest())
+        beginning = asyncio.create_task(watch.__aenter__())
+        while not beginning.done():
+            await asyncio.sleep(0)
+            watch.give_up()
+        assert isinstance(beginning.exception(), Unavailable)
+        await one.close()
+
+
 @in_virtual_time
 async def test_an_attempt_that_fails_while_the_call_ends_leaves_no_traceback(caplog: pytest.LogCaptureFixture) -> None:
     ends = asyncio.Event()
