@@ -176,7 +176,13 @@ def _open(source: str, keys: Keys, *, needs_secrets: bool) -> tuple[str, Sequenc
     candidates = _described(place, _worth_opening(files), keys)
     if all(each.is_other for each in candidates):
         raise ValueError("it has no file that is a backup")
-    chosen, notes = choose(candidates, time.time(), has_key=bool(keys.path), needs_secrets=needs_secrets)
+    try:
+        chosen, notes = choose(candidates, time.time(), has_key=bool(keys.path), needs_secrets=needs_secrets)
+    except ValueError:
+        # The error must offer the newest readable file, which may be one that was skipped.
+        if earlier := _before_unreadable(place, files, candidates, keys):
+            choose([*candidates, *earlier], time.time(), has_key=bool(keys.path))
+        raise
     return chosen.source, notes, *place.read(chosen.source.rpartition("/" if bucket else os.sep)[2])
 
 
@@ -218,6 +224,13 @@ def _worth_opening(files: Sequence[Stored]) -> list[Stored]:
             key = server, time_s > now_s, time_s > now_s + AHEAD_S
             last[cluster][key] = max(last[cluster].get(key, (time_s, each)), (time_s, each))
     return others + [each for servers in last.values() for _, each in sorted(servers.values())[-MAX_SERVERS:]]
+
+
+def _before_unreadable(place: Folder | Bucket, files: Sequence[Stored], opened: Sequence[Candidate], keys: Keys) -> list[Candidate]:
+    """Returns the readable ones among the skipped files of each cluster that has an unreadable scheduled backup."""
+    clusters, sources = {each.named_cluster for each in opened if each.meta is None}, {each.source for each in opened}
+    skipped = [each for each in files if (named := _by_name(place, each)) and named.cluster in clusters and named.source not in sources]
+    return [each for each in _described(place, skipped, keys) if each.meta is not None]
 
 
 def _described(place: Folder | Bucket, files: Sequence[Stored], keys: Keys) -> list[Candidate]:

@@ -179,3 +179,12 @@ def test_of_many_scheduled_files_only_the_last_of_each_server_is_opened(place, m
     opened, start_of = [], Folder.start_of
     monkeypatch.setattr(Folder, "start_of", lambda folder, file: opened.append(file) or start_of(folder, file))
     assert (place.chosen(), len(list_backups(str(place.path))), len(opened)) == ((last[1],), 1001, 2)
+
+
+@pytest.mark.parametrize("has_manual", [False, True])
+def test_the_file_before_a_corrupt_scheduled_backup_is_offered(place, has_manual):
+    if has_manual:
+        place.save(A, 5, -86400, "yesterday.snap")
+    previous, newest = place.save(A, 10, 0), place.save(A, 20, 60)
+    Path(newest).write_bytes(b"")
+    assert place.offered(f"{newest} may be the newest") == [previous]
