@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
 from collections.abc import Mapping
 from operator import itemgetter
@@ -32,6 +31,9 @@ class _Told:
     def __init__(self) -> None:
         self.coordinates: Mapping[str, Coordinate] = {}
         self.good_until = 0.0
+        self.is_new = True
+        """No request has finished yet, so readers must wait for one."""
+        self.asking = asyncio.Lock()
 
 
 class NodeCoordinates:
@@ -56,12 +58,21 @@ class NodeCoordinates:
         if scope not in self._told and len(self._told) >= MAX_SCOPES:
             self._told.clear()
         told = self._told.setdefault(scope, _Told())
-        if (now := asyncio.get_running_loop().time()) >= told.good_until:
-            told.good_until = now + RETRY_S
-            with contextlib.suppress(RostraError):
-                told.coordinates = await self._catalog.list_node_coordinates(QUICK_S, told_only=True)
-                told.good_until = now + KEPT_S
+        if told.is_new or not told.asking.locked():
+            async with told.asking:
+                await self._refresh(told)
         return {**told.coordinates, **await self._gossip.list_coordinates(LAN)}
+
+    async def _refresh(self, told: _Told) -> None:
+        clock = asyncio.get_running_loop().time
+        if clock() < told.good_until:
+            return
+        try:
+            told.coordinates = await self._catalog.list_node_coordinates(QUICK_S, told_only=True)
+            told.good_until = clock() + KEPT_S
+        except RostraError:
+            told.good_until = clock() + RETRY_S
+        told.is_new = False
 
     async def update(self, update: CoordinateUpdate, datacenter: str) -> None:
         """Writes a coordinate to the catalog. The next read here includes it."""

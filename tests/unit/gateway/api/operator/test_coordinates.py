@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from rostra.common.model.coordinates import Coordinate
 from rostra.gateway.api.operator import coordinates
-from rostra.gateway.api.operator.node_coordinates import Changes
-from tests.support.virtual_time import skip
+from rostra.gateway.api.operator.node_coordinates import Changes, NodeCoordinates
+from tests.support.virtual_time import in_virtual_time, skip
 
 from ...conftest import World
 from ...reads.blocking import block
@@ -91,3 +93,23 @@ def test_an_index_grows_with_every_change_and_is_the_time() -> None:
     assert (changes.of(None)[0], changes.of("A")[0], changes.of("b")[0]) == (1001, 1001, 1000)
     changes.take({"b": at(1)}, 2.0, 900.0)  # the clock was set back
     assert (changes.of(None)[0], changes.of("a"), changes.of("b")[0]) == (1002, (1002, []), 1000)
+
+
+@pytest.mark.parametrize("is_first_cancelled", [False, True])
+@in_virtual_time
+async def test_a_read_waits_for_another_one_only_while_no_coordinates_are_known(is_first_cancelled: bool) -> None:
+    async def slowly(*_: Any, **__: Any) -> dict[str, Coordinate]:
+        await asyncio.sleep(0.5)
+        return {"ext": at(1)}
+
+    nodes = NodeCoordinates(AsyncMock(list_coordinates=AsyncMock(return_value={})), AsyncMock(list_node_coordinates=slowly))
+    first = asyncio.create_task(nodes())
+    await asyncio.sleep(0.1)
+    if is_first_cancelled:
+        first.cancel()
+    assert await nodes() == {"ext": at(1)}
+    await asyncio.sleep(2)
+    refreshing = asyncio.create_task(nodes())
+    await asyncio.sleep(0.1)
+    assert (await nodes(), refreshing.done()) == ({"ext": at(1)}, False)
+    await refreshing
