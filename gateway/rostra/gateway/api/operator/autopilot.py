@@ -175,8 +175,8 @@ def _configuration(body: ConfigurationBody) -> AutopilotConfiguration:
 def _duration(name: str, text: str | int) -> float:
     """Seconds of a duration in a request. A number means nanoseconds."""
     try:
-        duration_s = text / 1e9 if isinstance(text, int) else parse_duration(text)
-    except (ValueError, OverflowError):
+        duration_s = parse_duration(f"{text}ns" if isinstance(text, int) else text)
+    except ValueError:
         raise HttpError(400, f"{BAD_CONFIGURATION}{name}: {text!r} is not a duration") from None
     if duration_s < 0:
         raise HttpError(400, f"{BAD_CONFIGURATION}{name} must not be negative")

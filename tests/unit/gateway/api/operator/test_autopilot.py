@@ -59,6 +59,7 @@ async def test_cas_and_numbers_go_up_to_what_consul_s_clients_can_send(world: Wo
         ({"MinQuorum": -1}, "MinQuorum"),
         ({"MaxTrailingLogs": -1}, "MaxTrailingLogs"),
         ({"LastContactThreshold": "soon"}, "LastContactThreshold"),
+        ({"LastContactThreshold": 10**30}, "LastContactThreshold"),
         ({"ServerStabilizationTime": "-1s"}, "ServerStabilizationTime"),
         ({"RedundancyZoneTag": "az"}, "RedundancyZoneTag"),
         ({"Quorum": 1}, "Quorum"),
