@@ -89,7 +89,7 @@ def request_bytes(method: str, target: str, headers: Iterable[tuple[str, str]], 
     lines = [f"{method} {target} HTTP/1.1", *fields]
     if any("\r" in line or "\n" in line for line in lines):
         raise ExchangeError("invalid header field value")
-    return "\r\n".join([*lines, "Connection: close", "", ""]).encode("latin-1", errors="replace") + body
+    return "\r\n".join([*lines, "Connection: close", "", ""]).encode(errors="replace") + body
 
 
 async def exchange(

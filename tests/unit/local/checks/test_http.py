@@ -212,6 +212,12 @@ async def test_a_proxy_of_the_environment_is_not_asked(monkeypatch: pytest.Monke
             assert (await check(f"http://127.0.0.1:{port}/")).status is PASSING
 
 
+async def test_a_header_is_sent_in_utf8() -> None:
+    async with answering(echo) as port:
+        lines = await sent(f"http://127.0.0.1:{port}/", header={"X-Key": ("é€",)})
+        assert "X-Key: é€".encode() in [line.encode("latin-1") for line in lines]
+
+
 async def test_a_header_cannot_add_lines_of_its_own() -> None:
     async with answering(echo) as port:
         outcome = await check(f"http://127.0.0.1:{port}/", header={"X": ("1\r\nY: 2",)})
