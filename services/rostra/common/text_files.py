@@ -34,6 +34,14 @@ def as_utf8(data: bytes) -> bytes:
         return data
 
 
+def utf8_or_latin1(data: bytes) -> str:
+    """Decodes bytes without a declared encoding: as UTF-8 if they are valid, otherwise one character for each byte."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return data.decode("latin-1")
+
+
 def _encoding(data: bytes) -> str:
     """The encoding, from the byte-order mark. UTF-16 without a mark has a zero in one of the first two bytes, because these files begin in
     ASCII."""
