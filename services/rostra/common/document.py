@@ -15,6 +15,7 @@ from typing import Any, NoReturn
 
 from msgspec import Struct
 
+from rostra.common.text_files import decode_byte_escapes
 from rostra.hidden import HIDDEN, SECRET_NAME
 
 DEPTH_MAX = 32
@@ -245,7 +246,7 @@ class _Reader:
                 return chr(number) if number < 0x110000 else self._fail_at(start, f"{found[0]} is not a character")
             return _ESCAPED[found[5]] if found[5] in _ESCAPED else self._fail_at(start, f"unknown escape {found[0]} in a string")
 
-        return _ESCAPE.sub(one, text)
+        return _ESCAPE.sub(one, decode_byte_escapes(text))
 
     def _heredoc(self, found: re.Match[str], start: int) -> str:
         end = re.compile(rf"^([ \t]*){found['marker']}[ \t]*\r?$", re.MULTILINE).search(self._text, self._offset)

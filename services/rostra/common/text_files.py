@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import re
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
@@ -11,6 +12,8 @@ _MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
+_BYTE_ESCAPES = re.compile(r"\\\\|((?:\\x[89a-fA-F][0-9a-fA-F]|\\[23][0-7]{2})+)")
+"""An escaped backslash, or consecutive escapes of bytes above 127."""
 
 
 def decode(data: bytes) -> str:
@@ -40,6 +43,15 @@ def utf8_or_latin1(data: bytes) -> str:
         return data.decode()
     except UnicodeDecodeError:
         return data.decode("latin-1")
+
+
+def decode_byte_escapes(text: str) -> str:
+    """Replaces the escapes of non-ASCII bytes in a string literal. As in Go, hexadecimal and octal escapes are bytes of UTF-8."""
+
+    def characters(found: re.Match[str]) -> str:
+        return utf8_or_latin1(found[1].encode().decode("unicode_escape").encode("latin-1")) if found[1] else found[0]
+
+    return _BYTE_ESCAPES.sub(characters, text)
 
 
 def _encoding(data: bytes) -> str:

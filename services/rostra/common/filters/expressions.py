@@ -22,6 +22,7 @@ from msgspec import Struct
 
 from rostra.common.filters.selectors import FieldKind, Schema, Selected, UnknownValue, select
 from rostra.common.patterns import MAX_SIZE, PatternError, compile_pattern
+from rostra.common.text_files import decode_byte_escapes
 from rostra.errors import BadRequest
 
 Predicate: TypeAlias = Callable[[Any], bool]
@@ -304,7 +305,7 @@ class _Parser:
         rest = _ESCAPE.sub("", body)
         if "\\" in rest:
             raise _error(self._text, token.place, "unknown escape in the string")
-        return _ESCAPE.sub(_unescape, body)
+        return _ESCAPE.sub(_unescape, decode_byte_escapes(body))
 
     def _error(self, problem: str) -> BadRequest:
         return _error(self._text, self._peek.place, problem)

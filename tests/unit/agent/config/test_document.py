@@ -34,6 +34,7 @@ def plain(text: str) -> object:
         ("a = <<-EOF\n    x\n y\n  EOF\n", {"a": "    x\n y\n"}),
         ("a = <<EOF\r\nx\r\nEOF\r\n", {"a": "x\n"}),
         ("a = null b { c = null }", {"b": {}}),
+        (r'"\xc3\xa9" = "\342\202\254 \\xc3 \x5cn \u00c3\u00a9"', {"é": r"€ \xc3 \n Ã©"}),
         ("{}", {}),
         ("  \n", {}),
         ('{"a": [{"b": "}"}]}', {"a": [{"b": "}"}]}),
@@ -41,6 +42,10 @@ def plain(text: str) -> object:
 )
 def test_hcl_is_read_as_consul_reads_it(text: str, value: object) -> None:
     assert plain(text) == value
+
+
+def test_a_byte_escape_that_is_not_utf8_is_one_character() -> None:
+    assert plain(r'a = "\xe9 \351 \\xc3\xa9"') == {"a": r"é é \xc3©"}
 
 
 def test_a_block_given_twice_counts_twice() -> None:

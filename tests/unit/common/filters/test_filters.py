@@ -95,6 +95,11 @@ def test_what_is_wrong_is_told_with_its_place(text: str, problem: str) -> None:
     assert str(raised.value) == f"Failed to create boolean expression evaluator: {problem}"
 
 
+@pytest.mark.parametrize("escaped", [r"\xc3\xa9", r"\303\251", r"\u00e9", r"\xe9"])
+def test_byte_escapes_are_read_as_utf8_where_that_is_valid(escaped: str) -> None:
+    assert compile_filter(f'Node == "caf{escaped}"', SCHEMAS.node)(Node("café", ""))
+
+
 def test_values_are_checked_against_the_type_of_the_field() -> None:
     for text, word in (("Port == abc", "a whole number"), ("Port == 1.5", "a whole number"), ("EnableTagOverride == x", "true or false")):
         with pytest.raises(BadRequest, match=word):
