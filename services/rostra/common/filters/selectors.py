@@ -145,10 +145,11 @@ _UPSTREAM: Final = _in_json(
     Datacenter=_TEXT, DestinationName=_TEXT, DestinationNamespace=_TEXT, DestinationType=_TEXT, LocalBindAddress=_TEXT,
     LocalBindPort=_NUMBER, MeshGateway=_MODE,
 )  # fmt: skip
+_PATH: Final = _in_json(ListenerPort=_NUMBER, LocalPathPort=_NUMBER, ParsedFromCheck=_TRUTH, Path=_TEXT, Protocol=_TEXT)
 _PROXY: Final = _in_json(
     DestinationServiceID=_TEXT, DestinationServiceName=_TEXT, LocalServiceAddress=_TEXT, LocalServicePort=_NUMBER, Mode=_TEXT,
     MeshGateway=_MODE, Upstreams=[_UPSTREAM],
-    Expose=_in_json(Checks=_TRUTH, Paths=[_in_json(ListenerPort=_NUMBER, LocalPathPort=_NUMBER, Path=_TEXT, Protocol=_TEXT)]),
+    Expose=_in_json(Checks=_TRUTH, Paths=[_PATH]),
     TransparentProxy=_in_json(OutboundListenerPort=_NUMBER),
 )  # fmt: skip
 _CONNECT: Final = Schema({"Native": _truth("connect_native")})

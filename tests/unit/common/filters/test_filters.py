@@ -100,6 +100,11 @@ def test_byte_escapes_are_read_as_utf8_where_that_is_valid(escaped: str) -> None
     assert compile_filter(f'Node == "caf{escaped}"', SCHEMAS.node)(Node("café", ""))
 
 
+def test_an_exposed_path_can_be_selected_by_its_origin() -> None:
+    proxy = Service("p", "p", proxy='{"Expose":{"Paths":[{"Path":"/"}]}}')
+    assert compile_filter("Proxy.Expose.Paths.ParsedFromCheck == false", SERVICE)(proxy)
+
+
 def test_values_are_checked_against_the_type_of_the_field() -> None:
     for text, word in (("Port == abc", "a whole number"), ("Port == 1.5", "a whole number"), ("EnableTagOverride == x", "true or false")):
         with pytest.raises(BadRequest, match=word):
