@@ -18,7 +18,8 @@ def distance_s(one: Coordinate, other: Coordinate) -> float:
 def distances_from(origin: str, coordinates: Mapping[str, Coordinate]) -> Callable[[str], float] | None:
     """Returns a function for each node's distance from ``origin``. It is infinite for a node without a coordinate. Returns None if
     ``origin`` has no coordinate; the caller then keeps the order."""
-    start = coordinates.get(origin)
+    folded = origin.lower()
+    start = coordinates.get(origin) or next((each for name, each in coordinates.items() if name.lower() == folded), None)
     if start is None:
         return None
 
