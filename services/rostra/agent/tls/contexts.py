@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Sequence
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from rostra.agent.config.cipher_suites import openssl_names
 from rostra.agent.tls.certificates import Certificates
@@ -20,34 +21,34 @@ MIN_VERSIONS: Final = {
 
 
 def server_context(certificates: Certificates, *, protocols: Sequence[str], ask_clients: bool) -> ssl.SSLContext:
-    """Creates the context of a listener. The returned context never changes. It passes each handshake to an inner context, which is
-    replaced when the certificates change.
+    """Creates the context of an asyncio listener. It passes each connection to an inner context, which is replaced when the
+    certificates change.
 
-    OpenSSL calls the server-name callback in every handshake before it selects a certificate, even if the client sends no name.
+    A server-name callback would be too late: OpenSSL has then resumed the session, even for a client whose CA was removed.
     """
+    build = partial(_server, certificates, protocols, ask_clients=ask_clients)
     shown = certificates.material
-    inner = _server(certificates, protocols, ask_clients=ask_clients)
+    inner = build(shown)
 
-    def follow(connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, outer: ssl.SSLContext) -> None:
-        nonlocal shown, inner
-        if certificates.material is not shown:
-            shown = certificates.material
-            inner = _server(certificates, protocols, ask_clients=ask_clients)
-        connection.context = inner
+    class Following(ssl.SSLContext):
+        def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
+            nonlocal shown, inner
+            if certificates.material is not shown:
+                inner = build(certificates.material)
+                shown = certificates.material
+            return inner.wrap_bio(*arguments, **options)
 
-    outer = _server(certificates, protocols, ask_clients=ask_clients)
-    outer.sni_callback = follow
-    return outer
+    return Following(ssl.PROTOCOL_TLS_SERVER)
 
 
-def _server(certificates: Certificates, protocols: Sequence[str], *, ask_clients: bool) -> ssl.SSLContext:
+def _server(certificates: Certificates, protocols: Sequence[str], material: Material, *, ask_clients: bool) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _restrict(context, certificates)
     context.set_alpn_protocols(list(protocols))
-    show(context, certificates.material)
+    show(context, material)
     if ask_clients:
         context.verify_mode = ssl.CERT_REQUIRED
-        context.load_verify_locations(cadata=certificates.material.authorities.decode("ascii", "ignore"))
+        context.load_verify_locations(cadata=material.authorities.decode("ascii", "ignore"))
     return context
 
 

@@ -140,3 +140,31 @@ async def test_plaintext_is_no_handshake(pki: Pki, listen: Talk) -> None:
         await loop.sock_sendall(plain, b"GET /v1/status/leader HTTP/1.1\r\n\r\n")
         with contextlib.suppress(ConnectionError):
             assert b"HTTP" not in await loop.sock_recv(plain, 100)
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+async def test_a_client_of_a_removed_ca_cannot_resume_its_session(pki: Pki, stranger: Pki, listen: Talk, version: ssl.TLSVersion) -> None:
+    for authority in (pki, stranger):
+        authority.make("cli", "cli", ["cli.dc1.consul"])
+    kept, removed = client(pki, pki, version), client(pki, stranger, version)
+    pki.ca_file.write_bytes(pki.authority.certificate + stranger.authority.certificate)
+    certificates = Certificates("tls.https", pki.settings())
+    port = await listen(server_context(certificates, protocols=("http/1.1",), ask_clients=True))
+    sessions: dict[ssl.SSLContext, ssl.SSLSession | None] = {}
+
+    def connect(context: ssl.SSLContext) -> str:
+        with (
+            contextlib.suppress(OSError),
+            socket.create_connection(("127.0.0.1", port)) as plain,
+            context.wrap_socket(plain, server_hostname="localhost", session=sessions.get(context)) as secure,
+        ):
+            secure.sendall(b"hello")
+            if secure.recv(100):
+                sessions[context] = secure.session
+                return "resumed" if secure.session_reused else "new"
+        return "refused"
+
+    assert [await asyncio.to_thread(connect, each) for each in (kept, removed, removed)] == ["new", "new", "resumed"]
+    pki.ca_file.write_bytes(pki.authority.certificate)
+    certificates.material = certificates.read()
+    assert [await asyncio.to_thread(connect, each) for each in (removed, kept, kept)] == ["refused", "new", "resumed"]
