@@ -23,11 +23,16 @@ class Certificates:
         self.section = section
         self.settings = settings
         self._clock = clock
+        self.checks: list[Callable[[Material], object]] = []
+        """Each raises ``ConfigError`` if a listener cannot use the new files. OpenSSL rejects some that gRPC accepts."""
         self.material = self.read()
 
     def read(self) -> Material:
         """Reads the files. Raises ``ConfigError``."""
-        return read_material(self.section, self.settings, self._clock())
+        material = read_material(self.section, self.settings, self._clock())
+        for check in self.checks:
+            check(material)
+        return material
 
     @property
     def notes(self) -> Sequence[tuple[str, dict[str, str]]]:

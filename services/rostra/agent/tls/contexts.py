@@ -12,6 +12,7 @@ from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.material import Material
 from rostra.common.client_tls import accept_old_services, client_context
 from rostra.common.memory_files import memory_file
+from rostra.errors import ConfigError
 
 MIN_VERSIONS: Final = {
     "tls_auto": ssl.TLSVersion.TLSv1_2,
@@ -29,6 +30,7 @@ def server_context(certificates: Certificates, *, protocols: Sequence[str], ask_
     build = partial(_server, certificates, protocols, ask_clients=ask_clients)
     shown = certificates.material
     inner = build(shown)
+    certificates.checks.append(build)
 
     class Following(ssl.SSLContext):
         def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
@@ -45,10 +47,13 @@ def _server(certificates: Certificates, protocols: Sequence[str], material: Mate
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _restrict(context, certificates)
     context.set_alpn_protocols(list(protocols))
-    show(context, material)
-    if ask_clients:
-        context.verify_mode = ssl.CERT_REQUIRED
-        context.load_verify_locations(cadata=material.authorities.decode("ascii", "ignore"))
+    try:
+        show(context, material)
+        if ask_clients:
+            context.verify_mode = ssl.CERT_REQUIRED
+            context.load_verify_locations(cadata=material.authorities.decode("ascii", "ignore"))
+    except OSError as error:
+        raise ConfigError([f"{certificates.section}: cannot load {certificates.settings.cert_file}, its key or the CAs: {error}"]) from None
     return context
 
 

@@ -10,9 +10,15 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any, cast
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from rostra.agent.tls.authority import KeyPair
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.contexts import server_context
+from rostra.errors import ConfigError
 from tests.support.virtual_time import skip
 
 from .pki import Pki
@@ -168,3 +174,21 @@ async def test_a_client_of_a_removed_ca_cannot_resume_its_session(pki: Pki, stra
     pki.ca_file.write_bytes(pki.authority.certificate)
     certificates.material = certificates.read()
     assert [await asyncio.to_thread(connect, each) for each in (removed, kept, kept)] == ["refused", "new", "resumed"]
+
+
+async def test_a_certificate_that_openssl_rejects_fails_the_reload_and_the_start(pki: Pki, listen: Talk) -> None:
+    certificates = Certificates("tls.https", pki.settings())
+    port = await listen(server_context(certificates, protocols=(), ask_clients=False))
+    old = x509.load_pem_x509_certificate(certificates.material.chain)
+    key = rsa.generate_private_key(65537, 1024)
+    weak = x509.CertificateBuilder(old.subject, old.subject, key.public_key(), 1)
+    weak = weak.not_valid_before(old.not_valid_before_utc).not_valid_after(old.not_valid_after_utc)
+    key_pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    pki.write("server", KeyPair(weak.sign(key, SHA256()).public_bytes(Encoding.PEM), key_pem))
+
+    with pytest.raises(ConfigError, match=r"tls\.https.*key too small"):
+        certificates.read()
+    assert await is_served(port, client(pki))
+    without_listener = Certificates("tls.https", pki.settings())
+    with pytest.raises(ConfigError, match="key too small"):
+        server_context(without_listener, protocols=(), ask_clients=False)
