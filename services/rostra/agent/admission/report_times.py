@@ -49,9 +49,10 @@ class ReportTimes:
             self._news_at = None
         elif self._news_at is None:
             self._news_at = now + self._doubt_s + self._spread_s()
-        if not (self.is_owed or has_need):
+        is_wanted = self.is_owed or has_need or (self._news_at is not None and now >= self._news_at)
+        if not is_wanted:
             self._pause_s = SHORTEST_PAUSE_S
-        return now >= self._not_before and (self.is_owed or has_need or (self._news_at is not None and now >= self._news_at))
+        return is_wanted and now >= self._not_before
 
     def answered(self, now: float, *, has_learned: bool) -> None:
         """``has_learned``: the answer had another epoch, which the node now confirms."""

@@ -72,3 +72,8 @@ def test_a_node_that_has_lost_most_servers_reports_until_one_answers_and_then_re
     times.answered(300, has_learned=False)
     times.see_servers(living=1, failed=2)
     assert not times.is_due(1000, has_need=False, has_news=False)
+
+
+def test_thousands_of_clients_that_cannot_fetch_a_new_epoch_back_off() -> None:
+    tried = reports(rested(5000), 2000, has_news=True, fails=True)
+    assert 0 < 5000 * len([each for each in tried if each >= 1000]) / 1000 < REPORTS_PER_S
