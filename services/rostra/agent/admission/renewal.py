@@ -60,6 +60,8 @@ class Renewal(Part):
         self._date = environment.date
         self._folder = AdmissionFolder(settings.server.data_dir)
         self._stamps: Stamps = {}
+        self._failed_stamps: Stamps | None = None
+        """The files whose failure to load was logged last."""
         self._view = GossipView(identity.datacenter)
         self._writer: Reporter | AutoEncrypt | None = None
         """Writes the files. None: another process does."""
@@ -116,8 +118,11 @@ class Renewal(Part):
     async def _follow_files(self) -> None:
         stamps = await on_disk(stamps_of, [self._folder.certificate, self._folder.authority, self._folder.client_authorities])
         if stamps != self._stamps:
-            self._stamps = stamps
             try:
                 await self._certificates.follow()
             except RostraError as error:
-                log.error("the new certificate cannot be used", extra={"reason": error})
+                if stamps != self._failed_stamps:
+                    log.error("the new certificate cannot be used", extra={"reason": error})
+                self._failed_stamps = stamps
+            else:
+                self._stamps = stamps

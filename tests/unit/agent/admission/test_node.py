@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 from datetime import timedelta
 from functools import partial
@@ -16,6 +17,7 @@ from rostra.agent.admission.exchange import Renew, ask
 from rostra.agent.admission.keys import with_new_authority
 from rostra.agent.admission.newcomer import LateAdmission
 from rostra.agent.admission.proof import signed
+from rostra.agent.tls import material
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
@@ -176,3 +178,20 @@ async def test_cluster_json_in_a_pipe_gets_its_cause(tmp_path):
     with pytest.raises(RostraError, match="a pipe can bring only a backup"):
         await Site(tmp_path).server.start(f"-init-from=/dev/fd/{read}")
     os.close(read)
+
+
+async def test_a_renewed_certificate_is_loaded_after_a_failed_read(tmp_path, monkeypatch, caplog):
+    server = await Site(tmp_path).server.begin(FILE)
+    server.keys.certify_server(NAMES)
+    part = renewal.Renewal(server.settings, server.identity, server.certificates, None, str)
+
+    def no_descriptor(*_):
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(material, "open", no_descriptor, raising=False)
+        for _ in range(2):
+            await part._follow_files()
+    await part._follow_files()
+    assert server.own.material.chain == server.keys.folder.certificate.read_bytes()
+    assert caplog.text.count("the new certificate cannot be used") == 1
