@@ -6,6 +6,9 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
+from ipaddress import ip_address
+
+from cryptography import x509
 
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import Answer, Renew, Request, ShowAuthority
@@ -55,6 +58,8 @@ class AutoEncrypt:
         """The authority of this node's certificate."""
         self._trusted = {self._issued_by}
         """The authorities that this node has stored since its start."""
+        self._has_old_names = own.settings.renews_itself and not self._has_configured_names()
+        """``dns_san`` or ``ip_san`` has changed since the stored certificate was issued."""
 
     async def step(self) -> bool:
         """Does what is due. Returns whether something is left to do."""
@@ -83,7 +88,14 @@ class AutoEncrypt:
             return False
         living = {issuer.authority for issuer in self._view.issuers}
         is_orphan = not self._issued_by or (bool(living) and self._issued_by not in living)
-        return is_orphan or self._own.material.lifetimes[0].is_due(self._environment.date())
+        return is_orphan or self._has_old_names or self._own.material.lifetimes[0].is_due(self._environment.date())
+
+    def _has_configured_names(self) -> bool:
+        admission = self._settings.admission
+        certificate = x509.load_pem_x509_certificate(self._own.material.chain)
+        present = {each.value for each in certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value}
+        addresses = (ip_address(each.partition("%")[0]) for each in ("127.0.0.1", "::1", *admission.ip_san))
+        return present == {self._names.client, "localhost", *admission.dns_san, *addresses}
 
     def _unknown_issuers(self) -> list[Issuer]:
         return [issuer for issuer in self._view.issuers if issuer.authority not in self._trusted]
@@ -99,6 +111,7 @@ class AutoEncrypt:
         answer = await first_answer((each.address for each in issuers), lambda address: self._ask(address, request))
         await on_disk(self._keys.keep_certificate, answer.certificate, answer.authority)
         self._issued_by = await on_disk(self._keys.authority_name)
+        self._has_old_names = False
         await self._load()
         note_renewal(self._own, self._environment.date())
 

@@ -9,17 +9,25 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
+from msgspec.structs import replace
 
 from rostra.agent.admission import port
+from rostra.agent.admission.auto_encrypt import AutoEncrypt
+from rostra.agent.admission.entry import enter
 from rostra.agent.admission.exchange import MAX_LINE_BYTES, Admit, ShowAuthority
+from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import new_authority
 from rostra.agent.admission.newcomer import Newcomer
+from rostra.agent.config import load
 from rostra.agent.tls.authority import fingerprint, make_certificate
+from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.material import utc_now
 from rostra.common.admission.invitation import Invite
 from rostra.errors import PermissionDenied, RostraError
 from tests.support.waiting import until
 
+from ...catalog.conftest import IDENTITY
+from ...catalog.helpers import member
 from .port_server import NAMES, Server
 
 
@@ -97,3 +105,24 @@ async def test_a_silent_caller_is_closed(server: Server, monkeypatch: pytest.Mon
     reader, writer = await asyncio.open_connection("127.0.0.1", server.number)
     assert await reader.read() == b""
     writer.transport.abort()
+
+
+@pytest.mark.ci
+async def test_auto_encrypt_renews_at_the_start_only_if_the_names_have_changed(server: Server, tmp_path: Path) -> None:
+    view = GossipView("dc1")
+    view.servers["s"] = replace(member("s", server=True, admit=f"{server.number}:{server.keys.authority_name()}"), address="127.0.0.1")
+    flags = ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'c'}", f'-hcl=ca_file = "{server.keys.folder.authority}"']
+
+    async def renews(names: str) -> bool:
+        loaded = load([*flags, f"-hcl=auto_encrypt {{ tls = true {names} }}"], {})
+        await enter(loaded)
+        certificates = ProcessCertificates(loaded.settings.tls)
+        own = certificates.internal_rpc
+        assert own is not None
+        before = own.material.chain
+        assert not await AutoEncrypt(loaded.settings, IDENTITY, own, str, view, certificates.follow).step()
+        return own.material.chain != before
+
+    for names in ("", 'dns_san = ["Web.example"]', 'dns_san = ["Web.example"] ip_san = ["FD00:0::1"]', ""):
+        assert await renews(names), names
+        assert not await renews(names), names
