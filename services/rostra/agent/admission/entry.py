@@ -115,7 +115,8 @@ def _refuse_used_folder(settings: Settings) -> None:
 
 async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataFolder, open_log: OpenLog | None, environment: Environment) -> None:
     settings = loaded.settings
-    if keys.folder.key.exists() and not is_whole(keys.folder.key, public_part):
+    # With a key file, both files follow from it. An earlier attempt may have used a wrong one.
+    if keys.folder.key.exists() and (settings.admission.node_key or not is_whole(keys.folder.key, public_part)):
         keys.folder.token.unlink(missing_ok=True)  # a server may have stored it with the lost key
         keys.folder.key.unlink()
     if not settings.admission.is_on:

@@ -81,8 +81,15 @@ class Newcomer:
             self._end_if_hopeless(failure)
             if str(failure) != self._logged:
                 self._logged = str(failure)
-                log.warning("no server has admitted this node yet: trying again", extra={"reason": self._logged})
+                log.warning("no server has admitted this node yet: trying again", extra={"reason": self._explained(self._logged)})
         return None
+
+    def _explained(self, reason: str) -> str:
+        """A server cannot tell a process with a wrong node key from another node with the same name."""
+        node = self._settings.identity.node_name
+        if self._settings.admission.node_key and f"rostra node remove {node}" in reason:
+            return f"{node} was admitted with another key. If this process belongs to it, correct -node-key-file. Otherwise: {reason}"
+        return reason
 
     async def finds_cluster(self) -> bool:
         """Whether a server answers whose cluster has begun. If none does, raises ``OtherAuthority`` for a server without the CA of the

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 import uuid
 from functools import partial
@@ -27,7 +28,10 @@ from rostra.common.role_clients.secrets import SecretKind
 from rostra.errors import ConfigError, PermissionDenied, RostraError
 from rostra.v1.processes_pb2 import NodeProcess
 from tests.support.builders import own_process
+from tests.support.waiting import until
 
+from ...catalog.conftest import stop
+from ...catalog.helpers import member
 from .site import NAMES, new_file, site_in
 
 FILE = new_file()
@@ -177,3 +181,19 @@ def test_the_role_local_is_not_missed_before_it_has_ever_run():
         own = own_process(loaded(*flags, "-node=s1", *BEGINS, "-roles=gossip").settings)
         relay = Relay(own, None, None, None, Identity("s1", "id", "dc1", server=True))
         assert "local" not in [each.name for each in relay.processes()]
+
+
+@pytest.mark.ci
+async def test_a_process_that_waited_with_a_wrong_key_is_told_so_and_starts_with_the_right_one(site, caplog):
+    first = await site.node("s3").start(KEY, await site.invitation(for_servers=True))
+    site.world.gossip.change(member("s3", server=True))
+    second, flags = site.node("apart"), ("-node=s3", await site.invitation(for_servers=True), *APART)
+    waiting = asyncio.create_task(second.start("-node-key-file=other", *flags))
+    await until(lambda: waiting.done() or "no server has admitted this node yet" in caplog.text)
+    assert not waiting.done()
+    await stop(waiting)
+    await second.start(KEY, *flags)
+    assert second.keys.public_key() == first.keys.public_key()
+    assert second.keys.folder.read_papers().token == first.keys.folder.read_papers().token
+    (reason,) = (each.reason for each in caplog.records if "no server has admitted" in each.message)
+    assert "-node-key-file" in reason.partition("rostra node remove")[0]

@@ -90,7 +90,7 @@ def _key(file: str, folder: AdmissionFolder, papers: Papers | None) -> bytes:
     if is_pipe(file):
         raise RostraError(f"{file}: the agent reads the key more than once, so save it as a file")
     key = read_node_key(Path(file))
-    is_own = stored == key if stored is not None else papers is None or papers.token == token_of(key, papers.node)
+    is_own = papers is None or (stored == key if stored is not None else papers.token == token_of(key, papers.node))
     if not is_own:
         raise RostraError(
             f"{folder.data} has another key than {file}: use that key. To change it, remove the node and use empty directories"
