@@ -1,7 +1,11 @@
 """Virtual nodes with a failing leader, older servers, etcd, and access control."""
 
+import grpc
 import pytest
 
+from rostra.v1.common_pb2 import GATEWAY_PRESENCE_CONNECTED
+from rostra.v1.console_pb2 import CountUnrunChecksRequest, ListInstancesRequest
+from rostra.v1.console_pb2_grpc import ConsoleServiceStub
 from tests.process.admission.replicas import serves, start_replica
 from tests.process.deploy.previous import NoHistory, commit_of, prepared_version
 from tests.process.etcd.cluster import on_etcd
@@ -117,3 +121,24 @@ def test_registrations_wait_for_the_last_server_of_0_6_but_locks_do_not(tmp_path
         old.start()
         eventually(lambda: replica.api.put(REGISTER, web()).status_code == 200, SOON_S, "the registration is accepted")
         assert replica.api.get("/v1/kv/lock").json()[0]["Session"] == session
+
+
+@pytest.mark.parametrize("has_instance", [False, True], ids=["for status", "for a runner"])
+def test_a_follower_knows_the_replicas_with_acls_and_without_tls(owned, tmp_path, has_instance):
+    flags = [acl(initial_management=ROOT, agent=ROOT, default=ROOT)]
+    with started(servers_in(tmp_path, 2, flags, network="127.60.73")) as servers:
+        leader = servers.wait_for_leader()
+        follower = next(each for each in servers.machines if each is not leader)
+        address, token = f"{follower.host}:{follower.ports.server}", [("x-consul-token", ROOT)]
+        replica = owned(Replica(tmp_path / "replica", address, acl(agent=ROOT, default=ROOT), roles="gateway"))
+        replica.start()
+        with grpc.insecure_channel(address) as channel:
+            console = ConsoleServiceStub(channel)
+            if has_instance:
+                eventually(lambda: replica.api.put(REGISTER, web()).status_code == 200, SOON_S)
+                request = ListInstancesRequest(node="agentless", id="web")
+                eventually(lambda: console.ListInstances(request, metadata=token).gateways == GATEWAY_PRESENCE_CONNECTED, SOON_S)
+            for _ in range(10):
+                eventually(lambda: console.CountUnrunChecks(CountUnrunChecksRequest(), metadata=token).replicas, SOON_S)
+        metrics = leader.api.get("/v1/agent/metrics?format=prometheus").text.splitlines()
+        assert sum(float(each.split()[-1]) for each in metrics if "door_refused_total" in each and "TrackReplicas" in each) < 5

@@ -11,7 +11,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import fold
 from rostra.common.model.admission import HEARTBEAT_TIMEOUT_S
 from rostra.common.role_clients.calls import answer_of
-from rostra.errors import NotLeader, RostraError, Unsupported
+from rostra.errors import NotLeader, PermissionDenied, RostraError, Unsupported
 from rostra.v1.catalog_stream_pb2 import TrackReplicasRequest, TrackReplicasResponse
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_UNKNOWN
@@ -28,6 +28,12 @@ class Heartbeats:
         self._term = 0
         self._last: dict[str, tuple[float, bool]] = {}
         """By folded name: the time of the last heartbeat in ``_term``, and whether the replica was disconnected."""
+        self._refused_term: int | None = None
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the leader refuses ``survey``. With ACLs but no certificates, it requires a ticket, which only consensus has."""
+        return self._refused_term == self._parts.leadership.current.term
 
     async def record(self, name: str, *, is_disconnected: bool) -> bool:
         """Records the heartbeat of an authenticated replica. Returns False if the leader may have missed it."""
@@ -38,11 +44,17 @@ class Heartbeats:
         return True
 
     async def survey(self) -> TrackReplicasResponse:
-        """Returns what the leader knows about the replicas."""
+        """Returns what the leader knows about the replicas. A refused request is not repeated, because the leader logs an intruder."""
+        unknown = TrackReplicasResponse(gateways=GATEWAY_PRESENCE_UNKNOWN)
+        if self.is_refused:
+            return unknown
+        term = self._parts.leadership.current.term
         try:
             return await self._ask_leader(TrackReplicasRequest())
-        except RostraError:
-            return TrackReplicasResponse(gateways=GATEWAY_PRESENCE_UNKNOWN)
+        except RostraError as error:
+            if isinstance(error, PermissionDenied):
+                self._refused_term = term
+            return unknown
 
     async def failures(self) -> Failures:
         """Returns the failures that the leader has detected. If it does not respond, only the reports in the log count."""

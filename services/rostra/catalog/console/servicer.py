@@ -153,7 +153,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         rows, selected = await _messages(selection.result(), partial(instance_to_proto, assignments=assignments))
         is_agentless = bool(rows and service_id) and node in store.virtual.nodes
         return console_pb2.ListInstancesResponse(
-            gateways=(await self._heartbeats.survey()).gateways if is_agentless else common_pb2.GATEWAY_PRESENCE_UNSPECIFIED,
+            gateways=await self._gateways(request) if is_agentless else common_pb2.GATEWAY_PRESENCE_UNSPECIFIED,
             summary=summary_to_proto(selected, meta, now_ms()),
             rows=rows,
             tags=tags_to_proto(tags, MAX_TAGS),
@@ -197,7 +197,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     async def CountUnrunChecks(self, request: console_pb2.CountUnrunChecksRequest, context: Any) -> console_pb2.CountUnrunChecksResponse:
         meta, caller = await self._read(request.header, request.read, HEALTH)
         answer = await self.unrun.count(caller, with_replicas=caller.permissions.allows(Resource.OPERATOR, Level.READ))
-        if answer.agentless.gateways == GATEWAY_PRESENCE_UNKNOWN and not self._leader.is_here:
+        if (answer.agentless.gateways == GATEWAY_PRESENCE_UNKNOWN or self._heartbeats.is_refused) and not self._leader.is_here:
             with suppress(RostraError):  # with ACLs but no certificates, the leader responds only to the caller's token
                 leader = ConsoleServiceStub(await self._leader.get())
                 answer = await answer_of(leader.CountUnrunChecks(request, timeout=LEADER_TIMEOUT_S / 2))
@@ -241,6 +241,17 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         async for _ in in_slices(changes.scan(), await begin_request()):
             pass
         return changes.answer()
+
+    async def _gateways(self, request: console_pb2.ListInstancesRequest) -> common_pb2.GatewayPresence.ValueType:
+        """Whether a gateway replica is connected. A runner removes no agentless instance while that is unknown."""
+        gateways = (await self._heartbeats.survey()).gateways
+        if gateways == GATEWAY_PRESENCE_UNKNOWN and not self._leader.is_here:
+            with suppress(RostraError):  # with the caller's token, as in CountUnrunChecks
+                leader = ConsoleServiceStub(await self._leader.get())
+                instance = console_pb2.ListInstancesRequest(node=request.node, id=request.id)
+                answer: console_pb2.ListInstancesResponse = await answer_of(leader.ListInstances(instance, timeout=LEADER_TIMEOUT_S / 2))
+                return answer.gateways or gateways
+        return gateways
 
     async def _read(
         self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Sequence[Topic]
