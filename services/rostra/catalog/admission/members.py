@@ -83,11 +83,12 @@ class Members:
         record = self._store.access.member(name)
         if record is not None and record.is_link:
             return await self._remove_link(record, revokes=revokes, author=author)
-        if record is None and not self._tracker.named(name) and not await self._leave_raft(name):
+        is_unlisted = record is None and not self._tracker.named(name)
+        if is_unlisted and not await self._leave_raft(name):
             raise NotFound("no admitted node and no member of gossip has this name")
         known = Membership() if record is None else membership_of(self._store, record)
         services = sorted({each.name for each in self._store.services_on(fold(name))} - {CONSUL_SERVICE}) if record is not None else []
-        is_server = await self._leave_raft(name) or known.is_server
+        is_server = is_unlisted or await self._leave_raft(name) or known.is_server
         invited = self._store.access.tokens.get(known.invitation_id)
         if known.is_server and not known.invitation_id:  # it has started with the secrets of cluster.json
             invited = invitation_of_files(self._store.access, for_servers=True)

@@ -219,3 +219,9 @@ async def test_a_client_ends_when_it_has_not_reported_for_its_lifetime_in_the_ti
         assert ended("expired") == before + 2
         assert [each.name for each in await world.access.admitted_nodes()] == ["n1", "reports", "server"]
         assert (seen(world, "silent"), seen(world, "old")) == (None, None)
+
+
+@in_virtual_time
+async def test_a_node_that_only_raft_knows_is_reported_as_a_server_when_removed() -> None:
+    async with cluster("a", "b") as world:
+        assert (await world.access.remove_node("a")).is_server
