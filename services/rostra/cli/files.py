@@ -40,10 +40,22 @@ def replacing(path: str) -> Iterator[IO[bytes]]:
             with open(path, "wb") as device:
                 yield device
             return
+        if links_to_standard_output(path):
+            os.chmod(path, FOR_OWNER)
+            yield sys.stdout.buffer
+            sys.stdout.buffer.flush()
+            return
         with atomic_file(os.path.realpath(path)) as file:
             yield file
     except OSError as error:
         raise Unavailable(f"Error writing {path}: {reason_of(error)}") from None
+
+
+def links_to_standard_output(path: str) -> bool:
+    """Whether the path is a link such as ``/dev/stdout``."""
+    with suppress(OSError, ValueError):
+        return os.path.islink(path) and os.path.samestat(os.stat(path), os.fstat(sys.stdout.fileno()))
+    return False
 
 
 @contextmanager

@@ -42,3 +42,16 @@ def test_a_file_with_the_suffix_new_is_not_used_as_a_temporary_file(tmp_path: Pa
     TokenFile(tmp_path / "admin.env").write("secret", "")
     assert (tmp_path / "admin.env.new").read_text() == "the operator's"
     assert (tmp_path / "admin.env").stat().st_mode & 0o777 == FOR_OWNER
+
+
+def test_a_link_to_redirected_standard_output_keeps_the_other_output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file, link = tmp_path / "job.env", tmp_path / "stdout"
+    file.write_text("TOKEN=")
+    link.symlink_to(file)
+    with file.open("a") as output, monkeypatch.context() as patch:
+        patch.setattr("sys.stdout", output)
+        with replacing(str(link)) as sink:
+            sink.write(b"secret")
+        output.write("\n")
+    assert file.read_text() == "TOKEN=secret\n"
+    assert file.stat().st_mode & 0o777 == FOR_OWNER

@@ -6,10 +6,10 @@ import os
 import sys
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import IO
 
-from rostra.cli.files import atomic_file
+from rostra.cli.files import atomic_file, links_to_standard_output
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import Progress, complain, print_line, reason_of
@@ -48,7 +48,7 @@ def run(arguments: Sequence[str]) -> None:
     api, reader, keys = Api(options), ArchiveReader(), Keys(options.key_file)
     path = _appended(api, options) if options.append_filename and options.arguments[0] != "-" else options.arguments[0]
     query = {"format": options.format, **({} if options.plain else {"seal": ""})}
-    is_output = _is_standard_output(path)
+    is_output = path == "-" or links_to_standard_output(path)
     if is_output and sys.stdout.isatty():
         raise BadRequest("A snapshot is binary, and has secrets: redirect standard output to a file or a pipe")
     say = complain if is_output else print_line
@@ -100,13 +100,6 @@ def _appended(api: Api, options: Namespace) -> str:
     }
     stem, ending = os.path.splitext(str(options.arguments[0]))
     return "-".join([stem, *(str(facts[word]).replace(os.sep, "_") for word in APPENDED if word in words)]) + ending
-
-
-def _is_standard_output(path: str) -> bool:
-    """Also true for a link such as ``/dev/stdout``."""
-    with suppress(OSError, ValueError):
-        return path == "-" or (os.path.islink(path) and os.path.samestat(os.stat(path), os.fstat(sys.stdout.fileno())))
-    return False
 
 
 @contextmanager
