@@ -124,11 +124,13 @@ def print_json(value: object, *, in_one_line: bool = False) -> None:
 def tracked(items: Sequence[Item], what: str) -> Iterable[Item]:
     """The items one by one; on a terminal a bar on standard error shows how far it is, where there are many."""
     if len(items) < MANY or not sys.stderr.isatty() or os.environ.get("TERM", "dumb") == "dumb":
-        return items
+        yield from items
+        return
     from rich.console import Console
-    from rich.progress import track
+    from rich.progress import Progress as Bar
 
-    return track(items, what, console=Console(stderr=True), transient=True)
+    with Bar(console=Console(stderr=True), transient=True, redirect_stdout=False) as bar:
+        yield from bar.track(items, description=what)
 
 
 def complain(message: str) -> None:
