@@ -59,13 +59,14 @@ def _printable(cell: str) -> str:
 def _coloured(text: str, rows: Sequence[Row], colours: Mapping[str, str]) -> str:
     header, *lines = text.splitlines()
     painted = [_paint(header, "bold")]
+    widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
     for line, row in zip(lines, rows[1:], strict=True):
         start = 0
         for column, cell in enumerate(row):
             if cell in colours:
                 line = line[:start] + _paint(cell, colours[cell]) + line[start + len(cell) :]
                 break
-            start += max(len(other[column]) for other in rows) + len(GAP)
+            start += widths[column] + len(GAP)
         painted.append(line)
     return "\n".join(painted) + "\n"
 
