@@ -82,3 +82,10 @@ def test_mistakes_are_named(agent: FakeAgent, rostra: Rostra, arguments: list[st
     assert done.code == exits.FAILED
     assert text in done.err
     assert not any(request.method != "GET" for request in agent.requests)
+
+
+@pytest.mark.parametrize(("name", "request_count"), [("payments-database-primary-eu-west-01", 2), (ID, 1)])
+def test_a_name_may_be_as_long_as_an_id(agent: FakeAgent, rostra: Rostra, name: str, request_count: int) -> None:
+    agent.answers |= {"GET /v1/query": [query(name)], f"DELETE /v1/query/{ID}": b""}
+    assert rostra("query", "delete", name).out == f"Deleted query: {ID}\n"
+    assert len(agent.requests) == request_count

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -15,7 +16,7 @@ from rostra.common.model.plain import plain_address
 from rostra.errors import BadRequest, NotFound
 
 PATH: Final = path_of("query")
-ID_LENGTH: Final = 36
+ID_PATTERN: Final = r"(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 
 Query = dict[str, Any]
 
@@ -153,7 +154,7 @@ def _all(api: Api) -> list[Query]:
 
 
 def _id_of(api: Api, name: str) -> str:
-    return name if len(name) == ID_LENGTH else str(_find(api, name)["ID"])
+    return name if re.fullmatch(ID_PATTERN, name) else str(_find(api, name)["ID"])
 
 
 def _find(api: Api, name: str) -> Query:
