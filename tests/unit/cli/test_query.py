@@ -89,3 +89,9 @@ def test_a_name_may_be_as_long_as_an_id(agent: FakeAgent, rostra: Rostra, name: 
     agent.answers |= {"GET /v1/query": [query(name)], f"DELETE /v1/query/{ID}": b""}
     assert rostra("query", "delete", name).out == f"Deleted query: {ID}\n"
     assert len(agent.requests) == request_count
+
+
+def test_the_list_shows_failover_targets(agent: FakeAgent, rostra: Rostra) -> None:
+    failover = {"NearestN": 0, "Datacenters": None, "Targets": [{"Peer": "", "Datacenter": "dc2"}]}
+    agent.answers["GET /v1/query"] = [query("web", Service={"Service": "web", "Failover": failover})]
+    assert rostra("query", "list").out.split()[-2] == "dc2"

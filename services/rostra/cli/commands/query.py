@@ -177,7 +177,8 @@ def _ask(api: Api, name: str, verb: str, wanted: dict[str, str]) -> Query:
 def _cells(query: Query) -> tuple[str, ...]:
     failover = query["Service"]["Failover"]
     nearest = [f"{failover['NearestN']} nearest"] if failover["NearestN"] else []
-    where = ", ".join([*nearest, *(failover["Datacenters"] or [])])
+    targets = [each.get("Datacenter") or each.get("Peer", "") for each in failover.get("Targets") or ()]
+    where = ", ".join([*nearest, *(failover["Datacenters"] or []), *targets])
     return query["Name"] + ("*" if query["Template"]["Type"] else ""), query["Service"]["Service"], where or "-", query["ID"]
 
 
