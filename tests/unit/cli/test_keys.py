@@ -262,3 +262,10 @@ def test_other_commands_cannot_control_a_terminal_either(agent: FakeAgent, words
     agent.answers["GET /v1/agent/checks"] = {f"_service_maintenance:{text}": {"ServiceID": text, "Notes": text}}
     code, shown = on_terminal(agent, "", *words.split())
     assert (code, "\\x1b]0;x\\x07" in shown, "\x1b" in shown) == (exits.OK, True, False)
+
+
+@pytest.mark.parametrize(("value", "line"), [(b"a  ", "Value            a  "), (b"", "Value")])
+def test_details_show_the_value_as_it_is_stored(rostra: Rostra, agent: FakeAgent, value: bytes, line: str) -> None:
+    numbers = dict.fromkeys(("Flags", "LockIndex", "CreateIndex", "ModifyIndex"), 1)
+    agent.answers["GET /v1/kv/k"] = [{"Key": "k", "Value": b64encode(value).decode(), **numbers}]
+    assert rostra("kv", "get", "-detailed", "k").out.splitlines()[-1] == line

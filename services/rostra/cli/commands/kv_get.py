@@ -69,7 +69,7 @@ def _shown(record: KeyValue, options: Namespace) -> bytes:
         "Session": record.session.encode() or b"-",
         "Value": value,
     }
-    return b"".join((name.ljust(COLUMN).encode() + text).rstrip(b" ") + b"\n" for name, text in rows.items())
+    return b"".join(name.ljust(COLUMN if text else 0).encode() + text + b"\n" for name, text in rows.items())
 
 
 def _value(record: KeyValue, options: Namespace) -> bytes:
