@@ -324,3 +324,15 @@ def test_templates_of_a_file_are_added_and_other_links_stay(rostra: Rostra, agen
     assert sent(agent) == {**TOKEN, "Name": "n1", "TemplatedPolicies": templates}
     file.write_text("Policy = 1")
     assert 'templates:1: unknown key "Policy"' in rostra("acl", "templated-policy", "preview", "-file", str(file)).err
+
+
+@pytest.mark.parametrize(
+    ("flag", "bind_type", "has_variables"),
+    [("-no-merge", "service", False), ("-bind-type=role", "role", False), ("-description=d", "templated-policy", True)],
+)
+def test_an_updated_binding_rule_fits_its_type(rostra: Rostra, agent: FakeAgent, flag: str, bind_type: str, has_variables: bool) -> None:
+    rule = {"ID": ACCESSOR, "AuthMethod": "m", "BindType": "templated-policy", "BindVars": {"Name": "web"}}
+    agent.answers |= {f"{method} /v1/acl/binding-rule/{ACCESSOR}": rule for method in ("GET", "PUT")}
+    assert rostra("acl", "binding-rule", "update", "-id", ACCESSOR, "-bind-name=x", flag).code == exits.OK
+    sent = json.loads(agent.requests[-1].body)
+    assert (sent.get("BindType"), "BindVars" in sent) == (bind_type, has_variables)

@@ -52,7 +52,9 @@ def run_update(arguments: Sequence[str]) -> int:
     rule = found.read(key)
     if options.no_merge:
         required(options, "bind-name")
-        rule = {"AuthMethod": rule["AuthMethod"]}
+        rule = {"AuthMethod": rule["AuthMethod"], "BindType": "service"}
+    elif options.bind_type not in ("", "templated-policy"):
+        rule.pop("BindVars", None)
     rule |= _fields(options)
     return show(options, BINDING_RULES, found.update(key, rule))
 
