@@ -336,3 +336,11 @@ def test_an_updated_binding_rule_fits_its_type(rostra: Rostra, agent: FakeAgent,
     assert rostra("acl", "binding-rule", "update", "-id", ACCESSOR, "-bind-name=x", flag).code == exits.OK
     sent = json.loads(agent.requests[-1].body)
     assert (sent.get("BindType"), "BindVars" in sent) == (bind_type, has_variables)
+
+
+@pytest.mark.parametrize(("flag", "warns"), [("-selector=", True), ("-description=d", False)])
+def test_an_empty_selector_keeps_the_stored_one_with_a_warning(rostra: Rostra, agent: FakeAgent, flag: str, warns: bool) -> None:
+    rule = {"ID": ACCESSOR, "Selector": "value.a==b"}
+    agent.answers |= {f"{method} /v1/acl/binding-rule/{ACCESSOR}": rule for method in ("GET", "PUT")}
+    assert ("-no-merge" in rostra("acl", "binding-rule", "update", "-id", ACCESSOR, flag).err) == warns
+    assert json.loads(agent.requests[-1].body)["Selector"] == "value.a==b"

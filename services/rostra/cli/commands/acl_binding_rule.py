@@ -10,6 +10,7 @@ from rostra.cli.access_commands import add_key_flags, add_output_flags, new_pars
 from rostra.cli.access_links import variable
 from rostra.cli.access_objects import BINDING_RULES, Object, objects
 from rostra.cli.flags import Namespace, Parser
+from rostra.cli.output import complain
 from rostra.errors import BadRequest
 
 run_read = partial(access_commands.read, BINDING_RULES)
@@ -56,6 +57,8 @@ def run_update(arguments: Sequence[str]) -> int:
     elif options.bind_type not in ("", "templated-policy"):
         rule.pop("BindVars", None)
     rule |= _fields(options)
+    if options.selector == "" and rule.get("Selector"):
+        complain("Warning: an empty -selector is ignored. To match every login, use -no-merge with -bind-type and -bind-name")
     return show(options, BINDING_RULES, found.update(key, rule))
 
 
@@ -69,7 +72,12 @@ def _add_content_flags(parser: Parser) -> None:
     )
     parser.values("bind-vars", "A variable of the templated policy; may be repeated.", metavar="name:value", convert=variable)
     parser.value("description", "A description of the rule.", metavar="text")
-    parser.value("selector", "A filter expression on the attributes of the login; every login matches without it.", metavar="expression")
+    parser.value(
+        "selector",
+        "A filter expression on the attributes of the login; every login matches without it.",
+        default=None,
+        metavar="expression",
+    )
     add_output_flags(parser)
 
 
