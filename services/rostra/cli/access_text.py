@@ -154,7 +154,7 @@ def _variables(template: Object) -> str:
 
 
 def _datacenters(identity: Object) -> str:
-    return ", ".join(identity.get("Datacenters") or ()) or "all"
+    return ", ".join(identity.get("Datacenters") or ["all"])
 
 
 def _boolean(value: bool) -> str:

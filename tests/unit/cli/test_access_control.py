@@ -344,3 +344,11 @@ def test_an_empty_selector_keeps_the_stored_one_with_a_warning(rostra: Rostra, a
     agent.answers |= {f"{method} /v1/acl/binding-rule/{ACCESSOR}": rule for method in ("GET", "PUT")}
     assert ("-no-merge" in rostra("acl", "binding-rule", "update", "-id", ACCESSOR, flag).err) == warns
     assert json.loads(agent.requests[-1].body)["Selector"] == "value.a==b"
+
+
+@pytest.mark.parametrize(("datacenters", "shown"), [([""], ""), (None, "all")])
+def test_only_an_unrestricted_identity_is_shown_for_all_datacenters(
+    rostra: Rostra, agent: FakeAgent, datacenters: list[str] | None, shown: str
+) -> None:
+    agent.answers["GET /v1/acl/token/self"] = {**TOKEN, "ServiceIdentities": [{"ServiceName": "web", "Datacenters": datacenters}]}
+    assert f"web (Datacenters: {shown})" in rostra("acl", "token", "read", "-self").out
