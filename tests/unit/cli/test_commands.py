@@ -270,3 +270,9 @@ def test_validate_reports_every_problem_with_its_place(rostra: Rostra, tmp_path:
     assert f'{file}:1: unknown key "nod_name" (did you mean "node_name"?)' in outcome.err
     assert f"{file}:2: " in outcome.err
     assert "at least one config file" in rostra("validate").err
+
+
+@pytest.mark.parametrize(("address", "code"), [("2001:db8::1", exits.FAILED), ("2001:db8::1:80", exits.OK), ("2001:db8:::80", exits.OK)])
+def test_a_tagged_ipv6_address_needs_a_port(rostra: Rostra, agent: FakeAgent, address: str, code: int) -> None:
+    agent.answers["PUT /v1/agent/service/register"] = b""
+    assert rostra("services", "register", "-name=web", f"-tagged-address=lan={address}").code == code

@@ -112,6 +112,7 @@ def _from_flags(options: Namespace) -> dict[str, Any]:
 def _tagged_address(text: str) -> tuple[str, dict[str, str | int]]:
     tag, address = key_value(text)
     host, _, port = address.rpartition(":")
-    if not host or not port.isascii() or not port.isdecimal():
+    is_cut = host.endswith(":") and not host.endswith("::")  # an IPv6 address without a port
+    if not host or is_cut or not port.isascii() or not port.isdecimal():
         raise ValueError(f"{address!r} is not host:port")
     return tag, {"Address": host.removeprefix("[").removesuffix("]"), "Port": int(port)}
