@@ -276,3 +276,16 @@ def test_validate_reports_every_problem_with_its_place(rostra: Rostra, tmp_path:
 def test_a_tagged_ipv6_address_needs_a_port(rostra: Rostra, agent: FakeAgent, address: str, code: int) -> None:
     agent.answers["PUT /v1/agent/service/register"] = b""
     assert rostra("services", "register", "-name=web", f"-tagged-address=lan={address}").code == code
+
+
+@pytest.mark.ci
+def test_additional_names_of_a_certificate_are_trimmed(rostra: Rostra, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    from cryptography import x509
+
+    monkeypatch.chdir(tmp_path)
+    rostra("tls", "ca", "create")
+    flags = ("-additional-dnsname= a.b", "-additional-dnsname=", "-additional-ipaddress= 127.0.0.3", "-additional-ipaddress=")
+    assert rostra("tls", "cert", "create", "-cli", *flags).code == exits.OK
+    certificate = x509.load_pem_x509_certificate(Path("dc1-cli-consul-0.pem").read_bytes())
+    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert [str(name.value) for name in names] == ["cli.dc1.consul", "a.b", "localhost", "127.0.0.3"]

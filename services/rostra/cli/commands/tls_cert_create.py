@@ -70,8 +70,9 @@ def _names(kind: str, options: Namespace) -> tuple[list[str], list[str]]:
     """DNS names, the certificate's own first, and addresses: as Consul gives them."""
     own = f"{kind}.{options.dc}.{options.domain}"
     of_node = [f"{options.node}.{own}"] if options.node else []
-    addresses = options.additional_ipaddress if kind == "cli" else [*options.additional_ipaddress, "127.0.0.1"]
-    return [own, *of_node, *options.additional_dnsname, "localhost"], addresses
+    names = [name.strip() for name in options.additional_dnsname if name.strip()]
+    addresses = [address.strip() for address in options.additional_ipaddress if address.strip()]
+    return [own, *of_node, *names, "localhost"], addresses if kind == "cli" else [*addresses, "127.0.0.1"]
 
 
 def _read(what: str, path: str) -> bytes:
