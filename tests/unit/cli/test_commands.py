@@ -289,3 +289,8 @@ def test_additional_names_of_a_certificate_are_trimmed(rostra: Rostra, tmp_path:
     certificate = x509.load_pem_x509_certificate(Path("dc1-cli-consul-0.pem").read_bytes())
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert [str(name.value) for name in names] == ["cli.dc1.consul", "a.b", "localhost", "127.0.0.3"]
+
+
+def test_an_autopilot_count_must_be_decimal(rostra: Rostra, agent: FakeAgent) -> None:
+    agent.answers["GET /v1/operator/autopilot/configuration"] = {"ModifyIndex": 1}
+    assert "is not a count" in rostra("operator", "autopilot", "set-config", "-min-quorum=²").err

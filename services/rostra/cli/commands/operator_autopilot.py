@@ -75,7 +75,7 @@ def _given(options: Namespace) -> dict[str, Any]:
             found[key] = value
     for flag, key in (("max_trailing_logs", "MaxTrailingLogs"), ("min_quorum", "MinQuorum")):
         if value := getattr(options, flag):
-            if not value.isdigit():
+            if not value.isdecimal():
                 raise BadRequest(f"-{flag.replace('_', '-')} {value!r} is not a count")
             found[key] = int(value)
     if not found:
