@@ -28,6 +28,8 @@ from rostra.errors import BadRequest, ConfigError, RostraError
 
 ORIGIN: Final = "admission"
 AGENTS: Final = "tls.internal_rpc"
+UNSET_IF_EMPTY: Final = ("acl.default_policy", "acl.tokens.agent")
+"""For the other defaults of an admitted node, an empty value is a choice: no backups, or the default token for DNS."""
 HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
 """A DNS name for a certificate, in lower case."""
 PIPE_IS_FOR_BACKUP: Final = "a pipe can bring only a backup. The agent reads cluster.json more than once, so save it as a file"
@@ -83,7 +85,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     for path, value in fixed.items():
         _fix(merged, path, value, diagnostics)
     for path, value in _implied(papers, folder, is_server=values["server"]).items():
-        if path not in merged.given:
+        if path not in merged.given or (path in UNSET_IF_EMPTY and not values[path]):
             _give(merged, path, value)
     if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
         diagnostics.problem(merged.origin("primary_datacenter"), "a secure cluster has one datacenter; connect others with rostra link")

@@ -131,3 +131,10 @@ def test_a_remote_etcd_needs_tls_and_a_login(problems: Load, tmp_path: Path, rol
 )
 def test_an_etcd_that_is_protected_or_on_loopback_is_accepted(loaded: Load, tmp_path: Path, endpoint: str, block: str) -> None:
     assert loaded(admitted(tmp_path), *ON_ETCD, f"-etcd-endpoint={endpoint}", f"-hcl=etcd {{ {block} }}").settings.etcd.is_on
+
+
+def test_an_empty_policy_or_agent_token_keeps_the_secure_default(loaded: Load, tmp_path: Path) -> None:
+    acl = loaded(admitted(tmp_path), '-hcl=acl { default_policy = "" tokens { agent = "" dns = "" } }').settings.acl
+    assert (acl.default_policy, acl.tokens.agent, acl.tokens.dns) == ("deny", PAPERS.token, "")
+    acl = loaded(admitted(tmp_path), '-hcl=acl { default_policy = "allow" tokens { agent = "other" } }').settings.acl
+    assert (acl.default_policy, acl.tokens.agent) == ("allow", "other")
