@@ -70,7 +70,7 @@ class DnsConfig(Struct, frozen=True):
     enable_additional_node_meta_txt: Annotated[bool, _key("Include node metadata in responses as TXT records.")] = True
     nearest_first: Annotated[bool, _key("Return the instances nearest to this agent first, by network coordinates.")] = False
     soa: SoaSettings = SoaSettings()
-    recursor_timeout_s: Annotated[float, _key("Time to wait for a recursor.")] = 2.0
+    recursor_timeout_s: Annotated[float, _key("Time to wait for a recursor.", zero=2.0)] = 2.0
     recursor_strategy: Annotated[str, _key("Order in which recursors are tried.", choices=("sequential", "random"))] = "sequential"
     allow_recursion: Annotated[tuple[str, ...], _key("Networks whose clients may use the recursors.",
         kind="networks", why="Consul forwards queries from all clients, which makes it an open resolver")] = NOT_PUBLIC_NETWORKS

@@ -189,6 +189,11 @@ def test_a_block_may_be_a_list_of_tables_in_json(loaded: Load, write: Callable[[
         ("http_config.write_timeout", "0s -1s", 86400),
         ("limits.https_handshake_timeout", "0s", 5),
         ("limits.kv_max_value_size", "0", 512 * 1024),
+        ("limits.rpc_max_burst", "0", 1000),
+        ("performance.rpc_hold_timeout", "0s", 7),
+        ("raft_snapshot_threshold", "0", 16384),
+        ("raft_snapshot_interval", "0s", 30),
+        ("dns_config.recursor_timeout", "0s", 2),
         ("ports.dns", "0 -1 -2", -1),
     ],
 )

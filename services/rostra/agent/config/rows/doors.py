@@ -36,7 +36,7 @@ LIMITS = (
     Key(WORKS, "limits.rpc_rate", Kind.FLOAT, -1.0,
         "Rate limit, per second, for client requests that this agent sends to the servers; -1 for no limit.", field="limits.rpc_rate",
         reloadable=True),
-    Key(WORKS, "limits.rpc_max_burst", INT, 1000, "Burst size for rpc_rate.", field="limits.rpc_max_burst",
+    Key(WORKS, "limits.rpc_max_burst", INT, 1000, "Burst size for rpc_rate.", field="limits.rpc_max_burst", zero=1000,
         reloadable=True),
     Key(HARMLESS, "limits.rpc_max_conns_per_client", INT, 100, "Maximum connections from one client to a server.",
         note=NO_ADDRESS_LIMIT, obsolete=True),
