@@ -44,6 +44,7 @@ def settle_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool)
         _settle_protocol(merged, section, diagnostics)
     if diagnostics.bad_paths.isdisjoint(("auto_encrypt.tls", "auto_config.enabled")):  # their refusal says what is missing
         _settle_agents(merged, diagnostics)
+    _settle_older_keys(merged, diagnostics)
     for section in ("https", "grpc"):
         _check_clients(merged, section, diagnostics)
     _check_ports(merged, diagnostics)
@@ -149,6 +150,19 @@ def _settle_agents(merged: Merged, diagnostics: Diagnostics) -> None:
         values["tls.internal_rpc.verify_incoming"] = False
     if values["tls.internal_rpc.verify_server_hostname"] and not values["datacenter"]:
         diagnostics.problem("-datacenter", "verify_server_hostname checks names that contain the datacenter: set it here too")
+
+
+def _settle_older_keys(merged: Merged, diagnostics: Diagnostics) -> None:
+    """An older key that requires client certificates for one section overrides ``tls.defaults``, if the section can verify them."""
+    values = merged.values
+    for (section, name), older in OLDER.items():
+        path = f"tls.{section}.{name}"
+        if values[older] and path not in merged.given and values[f"tls.{section}.cert_file"] and _has_authority(merged, section):
+            merged.derive(path, True, merged.origins[older])
+    source = _source(merged, "https", "verify_incoming")
+    if source == "verify_incoming_https" and not values[source] and values["verify_incoming"] and values["ports.https"] > 0:
+        effect = "unlike in Consul 1.8, HTTPS accepts clients without a certificate"
+        diagnostics.warn(merged.origin(source), f"{source} = false overrides verify_incoming: {effect}")
 
 
 def _check_clients(merged: Merged, section: str, diagnostics: Diagnostics) -> None:

@@ -212,3 +212,17 @@ def test_a_door_that_needs_a_token_is_not_called_open(flag: str, is_open: bool, 
     warnings = loaded("-server", f"-data-dir={tmp_path}", "-client=0.0.0.0", flag).warnings
     (warning,) = (each for each in warnings if "the HTTP port at" in each)
     assert ("can read and write the catalog" in warning, "gets the tokens" in warning) == (is_open, not is_open)
+
+
+@pytest.mark.parametrize(("name", "older"), [("https", "verify_incoming_https"), ("internal_rpc", "verify_incoming_rpc")])
+def test_the_defaults_do_not_cancel_an_older_key_that_requires_certificates(name: str, older: str, loaded: Load) -> None:
+    flags = ("-dev", f"-hcl={older} = true tls {{ defaults {{ verify_incoming = false }} }}")
+    assert section(loaded(*flags, f"-hcl={ALL}").settings, name).verify_incoming
+    assert not section(loaded(*flags, f"-hcl={ALL} tls {{ {name} {{ verify_incoming = false }} }}").settings, name).verify_incoming
+    assert not section(loaded(*flags, '-hcl=cert_file = "a" key_file = "b"').settings, name).verify_incoming
+
+
+def test_older_keys_that_disagree_about_https_clients_cause_a_warning(loaded: Load) -> None:
+    found = loaded("-dev", "-https-port=8501", f"-hcl={ALL} verify_incoming = true verify_incoming_https = false")
+    assert not found.settings.tls.https.verify_incoming
+    assert any("HTTPS accepts clients without a certificate" in warning for warning in found.warnings)
