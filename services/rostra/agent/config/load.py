@@ -41,6 +41,7 @@ from rostra.agent.config.rules import (
     settle_http_timeouts,
     settle_identity,
     settle_kubernetes,
+    settle_log_level,
     settle_server,
     settle_watches,
 )
@@ -178,6 +179,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     check_web_origins(merged, diagnostics)
     check_look_ups(merged, diagnostics)
     check_backups(merged, diagnostics)
+    settle_log_level(merged)
     check_telemetry(merged, diagnostics)
     settle_http_timeouts(merged)
     settle_console(merged, diagnostics)

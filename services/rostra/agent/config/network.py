@@ -49,6 +49,11 @@ def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics,
     """Applies all rules for addresses, in the order in which they depend on each other. Returns ``Addresses.tagged``."""
     _fill_templates(merged, machine, diagnostics)
     values = merged.values
+    needs_bind = "consensus" in values["roles"] or ("gossip" in values["roles"] and not values["serf_lan"])
+    if needs_bind and not values["bind_addr"]:
+        diagnostics.problem(merged.origin("bind_addr"), "bind_addr cannot be empty")
+        diagnostics.bad_paths.add("bind_addr")
+        values["bind_addr"] = SETTINGS["bind_addr"].default
     for path in ("serf_lan", "serf_wan"):
         if not values[path]:
             merged.derive(path, values["bind_addr"], merged.origins["bind_addr"])

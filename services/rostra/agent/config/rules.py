@@ -149,6 +149,12 @@ def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, fou
     return expected
 
 
+def settle_log_level(merged: Merged) -> None:
+    """An empty level, as from an unfilled template, means the default."""
+    if not merged.values["log_level"]:
+        merged.derive("log_level", SETTINGS["log_level"].default, "default")
+
+
 def check_telemetry(merged: Merged, diagnostics: Diagnostics) -> None:
     """Reports what cannot be a server, a name or a tag. Consul only warns of a rule without a sign."""
     forms = {

@@ -206,3 +206,11 @@ def test_localhost_may_write_over_the_ipv6_that_is_implied(loaded: Callable[...,
 def test_private_addresses_may_use_the_recursors(loaded: Callable[..., Any], client: str, may: bool) -> None:
     assert is_private(client) is may
     assert any(ip_address(client) in ip_network(each) for each in loaded("-dev").settings.dns.allow_recursion) is may
+
+
+def test_an_empty_bind_address_is_reported(problems: Callable[..., Any]) -> None:
+    assert list(problems("-dev", "-bind=")) == ["-bind: bind_addr cannot be empty"]
+
+
+def test_a_service_that_does_not_use_the_bind_address_accepts_an_empty_one(loaded: Callable[..., Any]) -> None:
+    assert loaded(CLIENT, "-bind=", role="dns").settings.addresses.bind == ""

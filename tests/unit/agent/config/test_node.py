@@ -155,3 +155,7 @@ def test_what_is_no_origin_of_a_web_page_is_refused(origin: str, problems: Calla
 def test_a_node_name_that_is_not_utf_8_is_refused(problems: Callable[..., Any]) -> None:
     (problem,) = problems("-dev", "-node=" + b"m\xfcller".decode(errors="surrogateescape"))
     assert "is not a valid node name" in problem
+
+
+def test_an_empty_log_level_is_the_default(loaded: Callable[..., Any]) -> None:
+    assert loaded("-data-dir=/data", "-log-level=").settings.logs.level == "info"
