@@ -109,6 +109,8 @@ def _read_field(key: Key, node: Node, origin: str, diagnostics: Diagnostics) -> 
     except ValueError as error:
         diagnostics.problem(origin, f"{key.path}: {f'expected a {key.kind.value}' if key.secret else error}")
         return None
+    if key.name == _TAGGED:  # programs that convert HCL to JSON put each block into a list
+        return {label: each[0] if isinstance(each, list) and len(each) == 1 else each for label, each in value.items()}
     if key.kind is Kind.DURATION:
         if not value:  # programs write "0s" for "never" or "not set"
             return None

@@ -100,3 +100,9 @@ def test_definitions_for_another_agent_are_read_without_judging_what_this_versio
 def test_names_that_dns_cannot_ask_for_are_warned_of(loaded: Callable[..., Any]) -> None:
     warnings = loaded("-dev", "-hcl", 'service { name = "a b" tags = ["x_y"] }').warnings
     assert [warning.split(" cannot")[0] for warning in warnings] == ['-hcl:1: service "a b"', '-hcl:1: tag "x_y" of service "a b"']
+
+
+def test_a_tagged_address_in_a_list_and_an_unset_output_size_are_accepted(loaded: Callable[..., Any]) -> None:
+    text = 'service { name = "a" tagged_addresses = [{ lan = [{ port = 1 }] }] check { ttl = "5s" output_max_size = 0 } }'
+    (service,) = loaded("-dev", f"-hcl={text}").settings.discovery.services
+    assert service["tagged_addresses"] == {"lan": {"port": 1}}
