@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 HIDDEN = "<hidden>"
-SECRET_NAME = re.compile(r"(?i)token|secret|passw|encrypt|private_key|header|body|args")
+SECRET_NAME = re.compile(r"(?i)token|secret|passw|encrypt|private_?key|^jwt$|header|body|args")
 """Finds the names of settings below which a secret may be."""
 
 _URL = re.compile(r"(?<=://)[^\s\"]+")

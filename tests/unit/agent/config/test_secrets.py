@@ -50,6 +50,7 @@ def test_a_misplaced_key_is_not_quoted(problems: Callable[..., Sequence[str]], a
         CHECK % 'args = ["curl", "-u", "s3cret"]',
         'watches = [{ type = "nodes" token = "s3cret" handler = "curl -u s3cret" }]',
         'connect { ca_config { token = "s3cret" } }',
+        'connect { ca_config { PrivateKey = "s3cret" auth_method { params { jwt = "s3cret" } } } }',
         'ui_config { metrics_proxy { add_headers = [{ name = "a" value = "s3cret" }] } }',
     ],
 )
