@@ -78,3 +78,10 @@ def _refuse_repeated_checks(merged: Merged, diagnostics: Diagnostics) -> None:
     for path in ("check", "checks"):
         for check in merged.values[path]:
             see(check.get("id") or check.get("name"), path)
+    for path in _SERVICE_PATHS:
+        for service in merged.values[path]:
+            named = _checks_with_ids(service.get("id") or service.get("name", ""), service)
+            for written, check in zip(service.get("checks", ()), named, strict=True):
+                if not written.get("id") and check["id"] in seen:
+                    message = f"the check ID {shown(check['id'])} is also the default ID of a service's check: only one of them runs"
+                    diagnostics.warn(merged.origins[path], message)

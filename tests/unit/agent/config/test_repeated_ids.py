@@ -39,3 +39,9 @@ def test_another_service_cannot_take_an_inherited_check(problems: Callable[..., 
     check = 'check { id = "c" ttl = "1m" }'
     text = f'services = [{{ name = "a" {check} }}, {{ name = "a" }}, {{ name = "b" {check} }}]'
     assert problems("-dev", f"-hcl={text}") == ('-hcl:1: the check ID "c" is defined twice',)
+
+
+def test_a_check_with_the_default_id_of_another_causes_a_warning(loaded: Callable[..., Any]) -> None:
+    text = 'service { name = "a" check { ttl = "5s" } } check { name = "service:a" ttl = "9s" }'
+    (warning,) = loaded("-dev", f"-hcl={text}").warnings
+    assert 'the check ID "service:a" is also the default ID' in warning
