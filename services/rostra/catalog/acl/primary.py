@@ -21,7 +21,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.proto_access import access_kind_from_proto, access_record_from_proto, token_from_proto
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.caller import TOKEN
-from rostra.errors import BadRequest, Conflict
+from rostra.errors import UNKNOWN_TOKEN, BadRequest, Conflict, PermissionDenied
 from rostra.v1 import acl_pb2
 
 ARRIVAL_S: Final = 1.0
@@ -80,10 +80,18 @@ class PrimaryWrites:
             case acl_pb2.CloneAclTokenRequest(accessor_id=accessor_id):
                 return settings.copies_tokens and await self._is_copy(AccessKind.TOKEN, accessor_id)
             case acl_pb2.LogoutAclRequest():
-                token = self._tables.tokens.find(digest(TOKEN.get()))
-                return token is not None and bool(token.origin)
+                return bool((await self._own_token()).origin)
             case _:
                 return settings.copies_tokens  # the first management token
+
+    async def _own_token(self) -> Token:
+        """Returns the caller's token. Refuses an unknown one, so that a copy that arrives later is not taken for a local token."""
+        secret_digest = digest(TOKEN.get())
+        if self._tables.tokens.find(secret_digest) is None:
+            await self._reads.wait(Consistency.DEFAULT)
+        if (token := self._tables.tokens.find(secret_digest)) is None:
+            raise PermissionDenied(UNKNOWN_TOKEN)
+        return token
 
     async def _is_copy(self, kind: AccessKind, record_id: str) -> bool:
         """Whether the record is one of the primary datacenter. An unknown one may be new there."""

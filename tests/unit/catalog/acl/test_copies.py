@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator
+from contextlib import nullcontext
 
 import pytest
 from grpc import aio
@@ -35,7 +36,7 @@ from rostra.common.model.commands import encode_command
 from rostra.common.role_clients.access_replication import changes_from_proto
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.errors import BadRequest, Conflict, NoPath
+from rostra.errors import BadRequest, Conflict, NoPath, PermissionDenied
 from rostra.v1 import acl_pb2, acl_replication_pb2, common_pb2
 from rostra.v1.acl_pb2_grpc import AclServiceStub
 from rostra.v1.acl_replication_pb2_grpc import AclReplicationServiceStub
@@ -282,3 +283,27 @@ async def test_the_secret_of_a_local_token_is_not_sent_to_the_primary_datacenter
     await secondary.role.writes.write(SetAccess(Token(T1, S1, is_local=True), create=True))
     with acting_for("root"), pytest.raises(BadRequest, match="This is the SecretID"):
         await secondary.access.delete(AccessKind.TOKEN, S1)
+
+
+@pytest.mark.parametrize("origin", ["dc9", ""])
+async def test_a_server_that_lags_logs_a_token_out_in_the_datacenter_that_made_it(secondary: World, origin: str) -> None:
+    config = json.dumps({"JWTValidationPubKeys": ["unused"]})
+    await secondary.role.writes.write(SetAccess(AuthMethod("m", "jwt", config=config), create=True))
+    secondary.consensus.lead(2)
+    await secondary.until(lambda: not secondary.role.leadership.current.is_leader)
+    secondary.consensus.ahead = 1
+    rounds = len(secondary.consensus.rounds)
+    with acting_for(S1):
+        logout = asyncio.create_task(secondary.access.logout())
+    await secondary.until(lambda: logout.done() or len(secondary.consensus.rounds) > rounds)
+    secondary.consensus.ahead = 0
+    secondary.consensus.do(SetAccess(Token(T1, S1, auth_method="m", is_local=not origin, origin=origin), create=True))
+    with pytest.raises(NoPath) if origin else nullcontext():
+        await logout
+    assert secondary.role.access.is_secret(S1) == bool(origin)
+
+
+@pytest.mark.parametrize("secret", ["", S1])
+async def test_a_logout_with_an_unknown_token_is_refused_without_the_primary_datacenter(secondary: World, secret: str) -> None:
+    with acting_for(secret), pytest.raises(PermissionDenied, match="ACL not found"):
+        await secondary.access.logout()
