@@ -347,11 +347,14 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
 
     async def _require(self, level: Level, header: common_pb2.RequestHeader, consistency: Consistency = Consistency.DEFAULT) -> Caller:
         """Returns who the request acts for. Raises ``PermissionDenied`` if it lacks the right on access control."""
-        caller = await self._reads.caller(header, consistency)
-        if level is Level.WRITE and not caller.allows(Resource.ACL, level):
+        try:
+            caller = await self._reads.caller(header, consistency)
+            caller.require(Resource.ACL, level)
+        except PermissionDenied:
+            if level is not Level.WRITE:
+                raise
             with self._audit.record(Change("write", "access control"), header.request_id):
-                caller.require(Resource.ACL, level)
-        caller.require(Resource.ACL, level)
+                raise
         return caller
 
     async def _fresh_members(self, header: common_pb2.RequestHeader) -> Members:

@@ -22,6 +22,7 @@ from rostra.catalog.serving.audit_file import AuditFile, AuditSettings
 from rostra.common.access.rules import read_rules
 from rostra.common.model.access import (
     ANONYMOUS_TOKEN,
+    AccessKind,
     Link,
     Policy,
     SetAccess,
@@ -31,6 +32,7 @@ from rostra.common.model.changes import Command
 from rostra.common.model.commands import COMMANDS
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.role_clients.catalog_stream import NumberedWrite, prepare_write
+from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, UnknownOutcome
 from tests.support.waiting import until
@@ -155,6 +157,17 @@ async def test_a_write_of_a_task_is_recorded_with_its_outcome(world: World) -> N
     assert first["response"] == {"outcome": "applied", "index": 7}
     assert second["request"]["changes"] == [{"verb": "remove", "kind": "server", "name": "n3"}]
     assert second["response"] == {"outcome": "failed", "error": "it leads"}
+
+
+async def test_a_refused_acl_write_is_recorded_also_for_an_unknown_token(world: World) -> None:
+    for secret in ("no such token", SECRET):
+        with acting_for(secret), pytest.raises(PermissionDenied):
+            await world.access.list(AccessKind.TOKEN)
+        with acting_for(secret), pytest.raises(PermissionDenied):
+            await world.access.set(Token(""), create=True)
+    await world.until(lambda: any(line["auth"]["accessor_id"] == ID for line in recorded(world)))
+    lines = [(line["auth"]["accessor_id"], line["response"]["outcome"]) for line in recorded(world)]
+    assert lines == [("unknown", "refused"), (ID, "refused")]
 
 
 # --- the file ---
