@@ -69,6 +69,7 @@ class Lock:
         """How long the holder trusts a renewal. A caller that chose a shorter lock delay relies on the ``ttl`` alone."""
         self._wait = wait
         self._process = 0
+        self._is_in_use = False
         self._session = ""
         self._clock = time.monotonic
         self._renewed_at = 0.0
@@ -90,8 +91,9 @@ class Lock:
             await self._is_over.wait()
 
     async def __aenter__(self) -> Self:
-        if self._holding or self._session:
+        if self._is_in_use:
             raise ClientError(f"{self.key}: this lock is in use: create another one")
+        self._is_in_use = True
         if self._is_over.is_set():
             self._is_over = asyncio.Event()  # the last one may belong to another event loop
         self._was_lost = False
@@ -278,6 +280,7 @@ class Lock:
                 await self._sessions.end(session, timeout=LOST_S if self._was_lost else ANSWER_S)
         self._is_over.set()
         self._session, self._entry, self._taking, self._holding = "", None, None, None
+        self._is_in_use = False
 
 
 class Election(Lock):

@@ -101,3 +101,15 @@ async def test_a_lock_with_a_long_ttl_stays_below_the_proxy_timeout(agent: Small
     async with client.lock("a", ttl=600.0, lock_delay=1.0):
         await until(lambda: agent.requests[-1].query.get("index") == "6")
         assert agent.requests[-1].query["wait"] == "45000ms"
+
+
+async def test_tasks_that_share_a_lock_object_never_hold_it_together(agent: SmallAgent, client: Client) -> None:
+    Keeper(agent)
+    lock = client.lock("a")
+    first, second = await asyncio.gather(lock.__aenter__(), lock.__aenter__(), return_exceptions=True)
+    assert first is lock
+    assert "in use" in str(second)
+    assert lock.is_held
+    await lock.__aexit__(None, None, None)
+    async with lock:
+        assert lock.is_held
