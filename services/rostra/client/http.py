@@ -136,7 +136,8 @@ class Http:
         try:
             async with self._connections().connection(is_blocking=is_blocking) as connection:
                 call.may_be_done, call.failure = True, "no answer in time"
-                headers = self._settings.headers(self._token)
+                token = self._token
+                headers = self._settings.headers(token)
                 answer = await connection.exchange(call.method, call.target, headers, call.body, self._settings.answer_size_max)
                 if answer.status == 400:
                     self.local_address = connection.local_address
@@ -150,7 +151,7 @@ class Http:
         text = _text(answer)
         is_undone = answer.status in OVERLOADED or (answer.status == 500 and any(part in text for part in UNDONE))
         is_unknown = answer.status in UNANSWERED or (answer.status == 500 and any(part in text for part in UNKNOWN))
-        if is_undone or (answer.status == 403 and self._has_new_token()):
+        if is_undone or (answer.status == 403 and self._has_new_token(token)):
             call.may_be_done = was_maybe_done
         elif not is_unknown:
             return answer
@@ -165,12 +166,11 @@ class Http:
             self._pool = Pool(lambda: Connection.open(self._settings, self._tls))
         return self._pool
 
-    def _has_new_token(self) -> bool:
-        """Whether the token's file has changed since it was read."""
-        last = self._token
+    def _has_new_token(self, sent: str) -> bool:
+        """Whether the token's file now has another token than the one that was sent."""
         with suppress(BadSetting):  # it is being replaced
             self._token = self._settings.read_token()
-        return self._token != last
+        return self._token != sent
 
     def _failed(self, call: _Call) -> NotReachable:
         text = f"{call.name}: {self._agent.url}: {call.failure}"

@@ -204,3 +204,21 @@ async def test_names_are_escaped(agent: SmallAgent, client: Client) -> None:
 
 async def _nothing(request: Request) -> bytes:
     return answer([])
+
+
+async def test_all_requests_in_progress_use_a_replaced_token_file(agent: SmallAgent, tmp_path: Path) -> None:
+    file = tmp_path / "token"
+    file.write_text("old")
+    together = asyncio.Barrier(3)
+
+    async def reply(request: Request) -> bytes:
+        if request.headers["x-consul-token"] == "new":
+            return answer([ENTRY])
+        await together.wait()
+        return answer(b"ACL not found", 403)
+
+    agent.reply = reply
+    async with Client(agent.address, token_file=str(file)) as client:
+        file.write_text("new")
+        found = await asyncio.gather(client.keys.get("a"), client.keys.get("a"), anext(client.keys.watch_one("a")))
+    assert [entry.value for entry in found] == [b"1"] * 3
