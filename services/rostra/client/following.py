@@ -50,10 +50,12 @@ class Copies(Generic[Name, Value]):
         found = self._copies.get(name)
         if found is None or not found.is_followed:
             last_known = found.value if found else None
+            if found is not None:
+                found.stop()
             found = self._copies[name] = self._begin(name)
             found.value = last_known
             if len(self._copies) > COPIES_MAX:
-                self._copies.pop(min(self._copies, key=lambda other: self._copies[other].used_at)).task.cancel()
+                self._copies.pop(min(self._copies, key=lambda other: self._copies[other].used_at)).stop()
         found.used_at = time.monotonic()
         value = await found.ready(timeout)
         if strict and isinstance(found.refusal, Forbidden):
@@ -62,9 +64,9 @@ class Copies(Generic[Name, Value]):
 
     async def close(self) -> None:
         tasks = [found.task for found in self._copies.values() if found.is_followed]
+        for found in self._copies.values():
+            found.stop()
         self._copies.clear()
-        for task in tasks:
-            task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
@@ -94,8 +96,8 @@ class Copy(Generic[Value]):
 
     @property
     def is_followed(self) -> bool:
-        """False if its event loop has ended, and in a forked child."""
-        return not self.task.done() and self._process == os.getpid()
+        """False if its event loop does not run, and in a forked child."""
+        return not self.task.done() and self._process == os.getpid() and self.task.get_loop().is_running()
 
     @property
     def is_answered(self) -> bool:
@@ -113,6 +115,11 @@ class Copy(Generic[Value]):
         if self.refusal is not None:
             raise self.refusal.with_traceback(None)
         raise NotReachable(f"{self._title}: {self.watcher.failure or 'no answer in time'}")
+
+    def stop(self) -> None:
+        """Cancels the watch, unless it can never run again in this process."""
+        if self._process == os.getpid() and not self.task.get_loop().is_closed():
+            self.task.cancel()
 
     async def _follow(self) -> None:
         async with asyncio.TaskGroup() as tasks:

@@ -247,3 +247,18 @@ async def test_a_stale_read_replaces_the_value_of_an_earlier_event_loop(monkeypa
     for expected in ("retired", "current", "current"):
         value, _ = await asyncio.to_thread(asyncio.run, known.get("a", None))
         assert value == expected
+
+
+async def test_a_copy_is_read_again_if_its_event_loop_has_only_stopped() -> None:
+    def begin(name: str) -> copies.Copy[str]:
+        answers = asyncio.Queue[str]()
+        answers.put_nowait(next(values))
+        return copies.Copy(name, Mock(next=lambda _: answers.get()), str)
+
+    def read_in_two_loops() -> list[str]:
+        with asyncio.Runner() as first, asyncio.Runner() as second:
+            return [runner.run(known.get("a", None))[0] for runner in (first, first, second)]
+
+    values = iter(["retired", "current"])
+    known = copies.Copies(begin)
+    assert await asyncio.to_thread(read_in_two_loops) == ["retired", "retired", "current"]
