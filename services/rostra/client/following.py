@@ -54,10 +54,14 @@ class Copies(Generic[Name, Value]):
                 found.stop()
             found = self._copies[name] = self._begin(name)
             found.value = last_known
-            if len(self._copies) > COPIES_MAX:
-                self._copies.pop(min(self._copies, key=lambda other: self._copies[other].used_at)).stop()
         found.used_at = time.monotonic()
-        value = await found.ready(timeout)
+        found.callers += 1
+        try:
+            value = await found.ready(timeout)
+        finally:
+            found.callers -= 1
+            if len(self._copies) > COPIES_MAX:
+                self._evict()
         if strict and isinstance(found.refusal, Forbidden):
             raise found.refusal.with_traceback(None)
         return value, not found.watcher.is_current or found.refusal is not None
@@ -68,6 +72,11 @@ class Copies(Generic[Name, Value]):
             found.stop()
         self._copies.clear()
         await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _evict(self) -> None:
+        """Stops the least recently used copy that no caller waits for."""
+        if idle := [name for name, found in self._copies.items() if not found.callers]:
+            self._copies.pop(min(idle, key=lambda name: self._copies[name].used_at)).stop()
 
 
 class Copy(Generic[Value]):
@@ -85,6 +94,8 @@ class Copy(Generic[Value]):
         self.value: Value | None = None
         """Replaced as a whole, because other threads read it."""
         self.used_at = time.monotonic()
+        self.callers = 0
+        """The number of callers that wait for the value."""
         self._title = title
         self._parse = parse
         self._complete = complete

@@ -262,3 +262,11 @@ async def test_a_copy_is_read_again_if_its_event_loop_has_only_stopped() -> None
     values = iter(["retired", "current"])
     known = copies.Copies(begin)
     assert await asyncio.to_thread(read_in_two_loops) == ["retired", "retired", "current"]
+
+
+async def test_more_first_calls_than_copies_all_get_a_result(catalog: Catalog, client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(copies, "COPIES_MAX", 2)
+    await catalog.set(instance("a"))
+    found = await asyncio.gather(*(client.health.choose(f"web{number}") for number in range(4)))
+    assert [each.id for each in found] == ["a"] * 4
+    assert len(client._chooser._lists._copies) == 2
