@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import partial
@@ -47,8 +48,15 @@ def settings_copies(http: Http) -> SettingsCopies:
 
 def _parse(prefix: str, answer: Answer) -> SettingValues:
     entries = (entry for entry in answer.each(Entry.from_json) if entry.value or not entry.key.endswith("/"))  # no folders
-    by_name = {entry.key.removeprefix(prefix): entry.value.decode(errors="surrogateescape") for entry in entries}
+    by_name = {_relative(prefix, entry.key): entry.value.decode(errors="surrogateescape") for entry in entries}
     return SettingValues(by_name, answer.is_filtered)
+
+
+def _relative(prefix: str, key: str) -> str:
+    """Removes the prefix. If ``/a//b/`` has no keys, the agent returns those of ``a/b/``."""
+    if not key.startswith(prefix):
+        prefix = posixpath.normpath(prefix).lstrip("/") + "/"
+    return key.removeprefix(prefix)
 
 
 async def _keep_hidden(http: Http, prefix: str, last: SettingValues | None, new: SettingValues) -> SettingValues:

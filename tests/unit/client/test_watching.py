@@ -270,3 +270,13 @@ async def test_more_first_calls_than_copies_all_get_a_result(catalog: Catalog, c
     found = await asyncio.gather(*(client.health.choose(f"web{number}") for number in range(4)))
     assert [each.id for each in found] == ["a"] * 4
     assert len(client._chooser._lists._copies) == 2
+
+
+@pytest.mark.parametrize(
+    ("prefix", "key"), [("/shop", "shop/a/b"), ("/shop", "/shop/a/b"), ("x//shop//", "x/shop/a/b"), ("/", "a/b"), ("a", "a/a/b")]
+)
+async def test_settings_have_relative_names_if_the_agent_normalizes_the_prefix(
+    agent: SmallAgent, client: Client, prefix: str, key: str
+) -> None:
+    agent.reply = AsyncMock(return_value=answer([{"Key": key, "Value": "MQ==", "Flags": 0, "ModifyIndex": 7}], index=7))
+    assert await client.keys.settings(prefix) == {"a/b": "1"}
