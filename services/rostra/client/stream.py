@@ -31,7 +31,7 @@ from rostra.client.errors import BadSetting, ClientError, Forbidden, NotReachabl
 from rostra.client.program import Program as Program
 from rostra.client.program import Result as Result
 from rostra.client.settings import Settings
-from rostra.client.values import Check, Service, Status
+from rostra.client.values import CRITICAL, Check, Service, Status
 
 if TYPE_CHECKING:
     from rostra.client.stream_calls import Server
@@ -222,9 +222,16 @@ class Registration:
                         await self._news.wait()
 
     def _give_up(self, error: ClientError) -> None:
-        """Goes back to what the catalog has: a change that is refused must not end the registration."""
-        self._wanted = self._known
+        """Goes back to what the catalog has: a change that is refused must not end the registration.
+
+        A new status stays if it is critical, or if no caller learns of the refusal. Its output may be the cause, and is dropped."""
         heard, self._waiting = self._waiting, []
+        is_unnoticed = all(each.done() for each in heard)
+        results = dict(self._known.results)
+        for check_id, result in self._wanted.results.items():
+            if result.status != results[check_id].status and (result.status == CRITICAL or is_unnoticed):
+                results[check_id] = Result(result.status)
+        self._wanted = self._known = replace(self._known, results=results)
         for each in heard:
             if not each.done():
                 each.set_exception(error)

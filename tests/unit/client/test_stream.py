@@ -159,3 +159,23 @@ async def test_what_no_agent_does_is_refused_before_anything_is_sent(server: Ser
             await program.report("other", PASSING)
         with pytest.raises(BadSetting, match="keep its checks"):
             await program.update(Service("web"))
+
+
+@pytest.mark.parametrize(("first", "reported"), [(PASSING, CRITICAL), (CRITICAL, PASSING)])
+async def test_a_refused_report_never_leaves_a_check_passing(server: Server, first: Any, reported: Any) -> None:
+    async with registered(Service("web", checks=[Check(id="queue", status=first)]), server.address) as program:
+        server.judge = lambda request: grpc.StatusCode.PERMISSION_DENIED if len(server.heard) == 2 else None
+        with pytest.raises(Forbidden):
+            await program.report("queue", reported, "may be too large")
+        await server.hears(3)
+        (check,) = server.heard[2].registration.checks
+        assert (check.status, check.output) == (catalog_pb2.HEALTH_STATUS_CRITICAL, "")
+
+
+async def test_a_report_that_timed_out_is_still_sent_after_a_refusal(server: Server) -> None:
+    async with registered(WEB, server.address) as program:
+        server.judge = lambda request: grpc.StatusCode.PERMISSION_DENIED if len(server.heard) == 2 else None
+        with pytest.raises(NotReachable):
+            await program.report("queue", WARNING, timeout=0)
+        await server.hears(3)
+        assert server.heard[2].registration.checks[0].status == catalog_pb2.HEALTH_STATUS_WARNING
