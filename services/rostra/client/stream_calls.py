@@ -78,7 +78,10 @@ class Server:
                 raise BadSetting(f"cannot read the TLS file {path}: {error.strerror}") from None
 
         settings = self._settings
-        return grpc.ssl_channel_credentials(content(settings.ca_file), content(settings.client_key), content(settings.client_cert))
+        # gRPC aborts the process if it gets only one of the two. As for HTTPS, the certificate's file may contain the key.
+        certificate = content(settings.client_cert)
+        key = None if certificate is None else content(settings.client_key or settings.client_cert)
+        return grpc.ssl_channel_credentials(content(settings.ca_file), key, certificate)
 
 
 class Connection:

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import grpc
 import pytest
@@ -179,3 +180,17 @@ async def test_a_report_that_timed_out_is_still_sent_after_a_refusal(server: Ser
             await program.report("queue", WARNING, timeout=0)
         await server.hears(3)
         assert server.heard[2].registration.checks[0].status == catalog_pb2.HEALTH_STATUS_WARNING
+
+
+@pytest.mark.parametrize(("given", "expected"), [("client_cert", b"both"), ("client_key", None)])
+async def test_grpc_never_gets_half_of_a_key_pair(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, given: str, expected: bytes | None
+) -> None:
+    """gRPC would abort the process."""
+    (tmp_path / "file").write_bytes(b"both")
+    credentials = Mock(side_effect=BadSetting("ends before connecting"))
+    monkeypatch.setattr(grpc, "ssl_channel_credentials", credentials)
+    with pytest.raises(BadSetting):
+        async with registered(WEB, "https://127.0.0.1:1", address="127.0.0.1", **{given: tmp_path / "file"}):
+            raise AssertionError
+    credentials.assert_called_with(None, expected, expected)
