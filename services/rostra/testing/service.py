@@ -27,6 +27,7 @@ class Service:
         self._check = f"service:{instance}"
         check = {"CheckID": self._check, "TTL": _TTL, "Status": "passing"}
         self._must("/v1/agent/service/register", {"Name": name, "ID": instance, "Check": check, **more})
+        self._node = request("GET", "/v1/agent/checks").value[self._check]["Node"]
         self._wait_for("passing")
 
     def fail(self, output: str = "failed by the test") -> None:
@@ -85,7 +86,7 @@ class Service:
         index = 0
         while True:
             answer = self._request("GET", f"/v1/health/checks/{self.name}?index={index}&wait=1s")
-            found = [check["Status"] for check in answer.value if check["CheckID"] == self._check]
+            found = [check["Status"] for check in answer.value if check["Node"] == self._node and check["CheckID"] == self._check]
             if found == [status][: bool(status)]:
                 return
             if time.monotonic() > deadline:

@@ -137,3 +137,13 @@ def test_gossip_can_be_cut_in_one_direction(cluster: Cluster) -> None:
     eventually(lambda: statuses(server)[client.name] == ALIVE, 10.0, "the client is back")
     with pytest.raises(ValueError, match="both sides"):
         cluster.cut(client, cluster.agents)
+
+
+def test_two_agents_can_have_instances_with_the_same_id(cluster: Cluster) -> None:
+    agent = cluster.servers[1]
+    first, second = cluster.servers[0].add_service("web"), agent.add_service("web")
+    assert len(agent.client.health.instances("web")) == 2
+    second.fail()
+    assert [each.node for each in agent.client.health.instances("web")] == ["server-1"]
+    first.remove()
+    second.remove()
