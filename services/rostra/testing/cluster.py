@@ -81,8 +81,9 @@ class Cluster:
 
         With ``one_way``, gossip of ``other`` still reaches ``one``. Connections need both directions, so none gets through.
         """
+        receivers = list(_agents(other))
         for sender in _agents(one):
-            for receiver in _agents(other):
+            for receiver in receivers:
                 if sender is receiver:
                     raise ValueError(f"{sender.name} is on both sides of the cut")
                 self._cuts |= {(sender, receiver)} if one_way else {(sender, receiver), (receiver, sender)}

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from importlib.metadata import entry_points
+from unittest.mock import Mock
 
 import pytest
 
 from rostra.testing import plugin
+from rostra.testing.cluster import Cluster
 from rostra.testing.run import LINES_MAX, end_of, options_of
 
 pytestmark = pytest.mark.rostra("-datacenter=east", token="module")
@@ -38,3 +40,9 @@ def test_pytest_finds_the_plugin() -> None:
     """If this fails: install rostra again, because the environment is older than the plugin."""
     (found,) = entry_points(group="pytest11", name="rostra")
     assert found.load() is plugin
+
+
+def test_a_cut_accepts_a_generator() -> None:
+    cluster = Cluster(Mock(fork=lambda *_: Mock()), 3, 0)
+    cluster.cut(cluster.servers[:2], (server for server in cluster.servers[2:]))
+    assert [len(server.set_network.call_args.args[0]) for server in cluster.servers] == [1, 1, 2]
