@@ -53,7 +53,8 @@ class Finder:
     def __init__(self, query: str, limit: int = 0) -> None:
         if limit > MAX_HITS:
             raise BadRequest(f"{limit} hits were requested; the maximum is {MAX_HITS}", field="limit")
-        self.query = query.strip().lower()
+        self.as_written = query.strip()
+        self.query = self.as_written.lower()
         if not self.query:
             raise BadRequest("a text is required", field="query")
         self._limit = limit or DEFAULT_HITS

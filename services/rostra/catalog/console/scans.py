@@ -47,7 +47,7 @@ async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows,
     async for node in in_slices(await rows.nodes(), await begin_request()):
         finder.add_node(node)
     await _search_instances(finder, store, caller)
-    async for key in in_slices(_keys(store, finder.query), await begin_request()):
+    async for key in in_slices(_keys(store, finder.as_written), await begin_request()):
         name = key.decode(errors="replace")
         if finder.query in name.lower() and sees_key(key):
             finder.add(Hit(HitKind.KEY, name), (name.lower(),))
@@ -85,12 +85,13 @@ def has_too_many_keys(store: Store) -> bool:
 
 
 def _keys(store: Store, query: str) -> Iterator[bytes]:
-    """The keys to look at: first those that begin with the text as it was written, then the others."""
-    first = query.encode()
-    beginning = (record.key for part in store.keys.below(first).parts(first, end_of_prefix(first)) for record in part)
-    yield from islice(beginning, MAX_KEYS)
+    """The keys to look at: first those that begin with the text as it was written or in lower case, then the others."""
+    prefixes = tuple({query.encode(), query.lower().encode()})
+    for first in prefixes:
+        beginning = (record.key for part in store.keys.below(first).parts(first, end_of_prefix(first)) for record in part)
+        yield from islice(beginning, MAX_KEYS)
     others = (record.key for part in store.keys.below(b"").parts() for record in part)
-    yield from (key for key in islice(others, MAX_KEYS) if not key.startswith(first))
+    yield from (key for key in islice(others, MAX_KEYS) if not key.startswith(prefixes))
 
 
 def _with_state(hit: Hit, store: Store) -> Hit:

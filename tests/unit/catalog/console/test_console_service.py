@@ -304,3 +304,10 @@ async def test_a_check_with_a_definition_in_the_catalog_is_one_that_no_agent_run
     answer = await world.console.list_instances(Instances(node="n1"))
     for shown in (answer.node_checks, answer.rows[0].checks):
         assert [check.id for check in shown if check.not_run] == ["tcp", "ttl"]
+
+
+async def test_among_too_many_keys_find_uses_the_prefix_as_written_and_in_lower_case(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scans, "MAX_KEYS", 1)
+    for key in (b"A", b"Shop/a", b"shop/b"):
+        await world.role.writes.write(KeyOperation(KeyVerb.SET, key))
+    assert [hit.name for hit in (await world.console.find("Shop/")).hits] == ["Shop/a", "shop/b"]
