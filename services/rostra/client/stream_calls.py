@@ -81,6 +81,8 @@ class Server:
         # gRPC aborts the process if it gets only one of the two. As for HTTPS, the certificate's file may contain the key.
         certificate = content(settings.client_cert)
         key = None if certificate is None else content(settings.client_key or settings.client_cert)
+        if bool(certificate) != bool(key):
+            raise BadSetting(f"the TLS file {settings.client_key if certificate else settings.client_cert} is empty")
         return grpc.ssl_channel_credentials(content(settings.ca_file), key, certificate)
 
 

@@ -194,3 +194,14 @@ async def test_grpc_never_gets_half_of_a_key_pair(
         async with registered(WEB, "https://127.0.0.1:1", address="127.0.0.1", **{given: tmp_path / "file"}):
             raise AssertionError
     credentials.assert_called_with(None, expected, expected)
+
+
+@pytest.mark.parametrize("empty", ["client_cert", "client_key"])
+async def test_an_empty_half_of_a_key_pair_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, empty: str) -> None:
+    files = {name: tmp_path / name for name in ("client_cert", "client_key")}
+    for name, file in files.items():
+        file.write_text("" if name == empty else "content")
+    monkeypatch.setattr(grpc, "ssl_channel_credentials", Mock(side_effect=BadSetting("ends before connecting")))
+    with pytest.raises(BadSetting, match=f"{empty} is empty"):
+        async with registered(WEB, "https://127.0.0.1:1", address="127.0.0.1", **files):
+            raise AssertionError
