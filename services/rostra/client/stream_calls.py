@@ -132,7 +132,7 @@ class Connection:
 def message_of(program: Program) -> catalog_pb2.Registration:
     """Raises ``TypeError`` or ``ValueError`` for values that no message can have."""
     service = program.service
-    names = {check.id: check.name for check in service.checks}
+    names = {check.id or check_id: check.name for check, check_id in zip(service.checks, program.results, strict=False)}
     return catalog_pb2.Registration(
         node=catalog_pb2.Node(id=program.id, name=program.node, address=program.address),
         service=catalog_pb2.Service(

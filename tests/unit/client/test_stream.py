@@ -205,3 +205,8 @@ async def test_an_empty_half_of_a_key_pair_is_refused(tmp_path: Path, monkeypatc
     with pytest.raises(BadSetting, match=f"{empty} is empty"):
         async with registered(WEB, "https://127.0.0.1:1", address="127.0.0.1", **files):
             raise AssertionError
+
+
+async def test_a_check_without_an_id_keeps_its_name(server: Server) -> None:
+    async with registered(Service("web", checks=[Check(name="disk"), Check()]), server.address):
+        assert [check.name for check in server.heard[0].registration.checks] == ["disk", "Service 'web' check"]
