@@ -98,14 +98,11 @@ class Newcomer:
 
         async def has_begun(address: str) -> bool:
             try:
-                await self._authority_at(address)
-            except OtherAuthority as error:
-                others.append(error)
-            except Unavailable:
-                pass
-            else:
-                return True
-            return False
+                await first_answer([address], self._authority_at)
+            except NoAnswer as failure:
+                others.extend(each for each in failure.reasons if isinstance(each, OtherAuthority))
+                return False
+            return True
 
         is_found = any(await asyncio.gather(*map(has_begun, await self._addresses())))
         if others and not is_found:
@@ -115,9 +112,13 @@ class Newcomer:
     async def recognised(self, epoch: int) -> Answer | None:
         """The secrets of a cluster that has a server with the key of ``-node-key-file``; None if none answers so. ``epoch`` is that of
         the secrets at hand."""
+
+        async def report(address: str) -> Answer | None:
+            return await self._report(address, client_context(authorities=await self._authority_at(address)), epoch)
+
         for address in await self._addresses():
             with suppress(Unavailable):
-                if answer := await self._report(address, client_context(authorities=await self._authority_at(address)), epoch):
+                if answer := await first_answer([address], report):
                     return answer
         return None
 
@@ -219,15 +220,21 @@ def shown_authorities(answer: Answer) -> list[bytes]:
 async def any_server(settings: Settings, environment: Environment) -> str:
     """The admission port of another server of any cluster at ``-retry-join``; empty if none answers."""
 
+    async def ask(address: str) -> str:
+        if address in own:
+            raise Unavailable(f"{address}: it is the catalog of this server")
+        await environment.ask(address, client_context(is_verified=False), "server", ShowAuthority())
+        return address
+
     async def answering(address: str) -> str:
         try:
-            await environment.ask(address, client_context(is_verified=False), "server", ShowAuthority())
+            if settings.admission.is_apart:  # the gossip host of this server would refer to its own catalog
+                return await ask(address)
+            return await first_answer([address], ask)
         except RostraError:
             return ""
-        return address
 
     own = await own_ports(settings)
     if settings.admission.node_key:  # containers share their machine's address, where the catalog's port is published
         own.append(host_port(settings.addresses.advertise, settings.ports.admission))
-    others = [each for each in await admission_addresses(settings) if each not in own]
-    return next(filter(None, await asyncio.gather(*map(answering, others))), "")
+    return next(filter(None, await asyncio.gather(*map(answering, await admission_addresses(settings)))), "")

@@ -6,8 +6,9 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import chain
+from typing import TypeVar
 
-from rostra.agent.admission.exchange import Answer, Referred
+from rostra.agent.admission.exchange import Referred
 from rostra.agent.config import Settings
 from rostra.agent.config.layouts.node_key import on_tcp
 from rostra.common.model.addresses import host_port
@@ -16,6 +17,8 @@ from rostra.errors import BadRequest, Unavailable
 from rostra.gossip.auto_join.finder import Finder
 from rostra.gossip.joining import FOUND_JOINS, resolve
 from rostra.gossip.wire.address import Address
+
+Result = TypeVar("Result")
 
 
 class NoAnswer(Unavailable):
@@ -26,7 +29,7 @@ class NoAnswer(Unavailable):
         self.reasons = reasons
 
 
-async def first_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[Answer]]) -> Answer:
+async def first_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
     """Asks each address once, until a server answers or refuses for good. Raises ``PermissionDenied`` or ``NoAnswer``.
     Only the referrals of ``addresses`` themselves are followed."""
     reasons: list[Unavailable] = []

@@ -1,11 +1,41 @@
-"""Referrals come from unverified hosts, so following them is bounded."""
+"""Every search for a cluster follows referrals. They come from unverified hosts, so following them is bounded."""
 
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.agent.admission.exchange import MAX_REFERRED, Answer, ShowAuthority, checked
+from rostra.agent.admission.newcomer import Newcomer, any_server
 from rostra.agent.admission.servers import NoAnswer, first_answer
+from rostra.agent.tls.authority import make_key
+from rostra.common.admission.invitation import read_invitation
+from rostra.errors import RostraError
+
+from .site import new_file, site_in
+
+FILE = new_file()
+CATALOG = "127.0.0.2:8303"
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with site_in(tmp_path, FILE) as site:
+        yield site
+
+
+def referred_node(site):
+    """A node whose ``-retry-join`` names only the gossip host of a split server."""
+    node = site.node("second")
+    ask = node.ask
+
+    async def ask_split_server(address, context, name, request):
+        if address == CATALOG:
+            return await ask(f"127.0.0.1:{site.port}", context, name, request)
+        return checked(address, request, Answer(error="elsewhere", issuers=(CATALOG,)))
+
+    node.ask = ask_split_server
+    return node
 
 
 def test_only_a_few_valid_addresses_of_the_first_referral_are_tried():
@@ -19,3 +49,27 @@ def test_only_a_few_valid_addresses_of_the_first_referral_are_tried():
     with pytest.raises(NoAnswer, match="its catalog runs on another host"):
         asyncio.run(first_answer(["127.0.0.1:8303"], ask))
     assert sorted(asked[1:]) == [f"127.0.1.{number}:8303" for number in range(1, MAX_REFERRED)]
+
+
+@pytest.mark.ci
+async def test_a_server_with_cluster_json_joins_the_cluster_behind_a_referral(site):
+    invite = read_invitation((await site.invitation(for_servers=True)).removeprefix("-invite="))
+    node = await referred_node(site).begin(replace(FILE, tokens=replace(FILE.tokens, server_invitation=invite.secret)))
+    assert site.world.role.driver.state.store.access.member(node.name) is not None
+
+
+@pytest.mark.ci
+async def test_a_server_begins_no_cluster_beside_one_behind_a_referral(site):
+    with pytest.raises(RostraError, match="a cluster exists already"):
+        await referred_node(site).start("-server", "-init")
+    with pytest.raises(RostraError, match="a server of another cluster"):
+        await referred_node(site).begin(new_file())
+
+
+@pytest.mark.ci
+async def test_a_process_of_a_split_server_is_recognised_behind_a_referral_and_sees_no_second_cluster(site, tmp_path):
+    (key := tmp_path / "key").write_bytes(make_key())
+    flags = (f"-node-key-file={key}", "-roles=consensus", "-gossip=127.0.0.1:1")
+    node = await referred_node(site).start(await site.invitation(for_servers=True), *flags)
+    assert await Newcomer(node.settings, FILE.invite(for_servers=True), node.environment).recognised(0)
+    assert not await any_server(node.settings, node.environment)
