@@ -103,11 +103,19 @@ class Reports:
 
     def own_address(self, node: str, advertised: str, host: str) -> str:
         """The address for a client's certificate: the advertised one if no other member has it, else the ``host`` that the request came
-        from. Never that of a server; empty if none is left."""
+        from. Never that of a server; empty if none is left. While gossip does not respond, the catalog's addresses count."""
         store = self._parts.driver.state.store
         advertised, host = _as_in_gossip(advertised), _as_in_gossip(host)
-        for address in filter(None, (advertised, host)) if self._members.is_current else ():
-            others = [each.name for each in self._members.members.values() if each.address == address and fold(each.name) != fold(node)]
+        if self._members.is_current:
+            members = [(each.name, each.address) for each in self._members.members.values()]
+        else:
+            members = [
+                (each.name, _as_in_gossip(each.address) if ":" in each.address else each.address)  # only IPv6 has several forms
+                for each in store.nodes
+                if fold(each.name) in store.access.tokens.members
+            ]
+        for address in filter(None, (advertised, host)):
+            others = [name for name, used in members if used == address and fold(name) != fold(node)]
             if not others or (address == host and not any(is_admitted_server(store, name) for name in others)):
                 return address
         return ""

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from rostra.agent.admission import renewal, reporter
 from rostra.agent.admission.entry import new_heritage
 from rostra.agent.admission.exchange import Renew, ask
+from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import with_new_authority
 from rostra.agent.admission.newcomer import LateAdmission
 from rostra.agent.admission.proof import signed
@@ -23,6 +24,7 @@ from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
 from rostra.common.client_tls import client_context
 from rostra.common.model.admission import MAX_FORMER
+from rostra.common.model.catalog import Node, Registration
 from rostra.common.role_clients.secrets import SecretKind
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 from tests.support.waiting import until
@@ -72,6 +74,22 @@ async def test_a_report_needs_the_private_key_of_the_node_besides_its_token(site
         with pytest.raises(PermissionDenied, match="another private key"):
             await send(request)
     assert (await send(partial(signed, report, client.keys.folder.key.read_bytes()))).gossip_keys
+
+
+@pytest.mark.ci
+async def test_a_certificate_keeps_its_address_while_the_gossip_of_the_server_is_down(site):
+    client, world = await site.client("web"), site.world
+    await world.role.writes.write(Registration(Node(site.server.name, "127.0.0.1", site.server.identity.id)))
+    identity = replace(client.identity, address="127.0.0.7")
+    reports = reporter.Reporter(client.settings, identity, client.own, client, GossipView("dc1"), client.certificates.follow)
+    await reports.report()
+    with_address = client.own.material.chain
+    world.gossip.hangs = True
+    world.gossip.restart(settled=False)
+    await until(lambda: not world.role.members.is_current)
+    await reports.report()
+    assert client.own.material.chain == with_address
+    assert world.role.reports.own_address("web", "127.0.0.1", "127.0.0.1") == ""
 
 
 @pytest.mark.parametrize("hangs", [False, True], ids=["no server answers", "a report hangs"])
