@@ -190,7 +190,8 @@ class Admissions:
             old = self._store.access.tokens.get(token.accessor_id)
             if old is not None and old.is_link:
                 raise PermissionDenied(f"a link has the name {node}: choose another with -node")
-            is_own = old is not None and digest(old.secret_id) == digest(node_secret)
+            has_key = old is not None and membership_of(self._store, old).key in (b"", key)  # an early record has none
+            is_own = old is not None and has_key and digest(old.secret_id) == digest(node_secret)
             if old is not None and is_own and old.description == token.description and old.is_edge == is_edge:
                 recording.outcome = CommandOutcome(old.modify_index)
                 return terms

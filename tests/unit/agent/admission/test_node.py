@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from rostra.agent.admission import renewal, reporter
 from rostra.agent.admission.entry import new_heritage
-from rostra.agent.admission.exchange import Renew, ask
+from rostra.agent.admission.exchange import Admit, Renew, ask
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import with_new_authority
 from rostra.agent.admission.newcomer import LateAdmission
@@ -22,6 +22,7 @@ from rostra.agent.tls import material
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
+from rostra.common.admission.invitation import read_invitation
 from rostra.common.client_tls import client_context
 from rostra.common.model.admission import MAX_FORMER
 from rostra.common.model.catalog import Node, Registration
@@ -30,6 +31,7 @@ from rostra.errors import PermissionDenied, RostraError, Unavailable
 from tests.support.waiting import until
 
 from ...catalog.conftest import stop
+from ...catalog.helpers import member
 from .site import NAMES, Site, new_file, site_in
 
 FILE = new_file()
@@ -90,6 +92,26 @@ async def test_a_certificate_keeps_its_address_while_the_gossip_of_the_server_is
     await reports.report()
     assert client.own.material.chain == with_address
     assert world.role.reports.own_address("web", "127.0.0.1", "127.0.0.1") == ""
+
+
+@pytest.mark.ci
+async def test_the_token_of_a_living_node_admits_no_other_key(site):
+    own, other = await site.invitation(for_servers=True), await site.invitation()
+    node = await site.node("second").start(own)
+    await site.world.role.writes.write(Registration(Node("second", "127.0.0.1")))
+
+    async def admit(flag, key):
+        secret = read_invitation(flag.removeprefix("-invite=")).secret
+        request = Admit(secret, 0, "second", key.decode(), node.keys.folder.read_papers().token)
+        return await ask(f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server, request)
+
+    node_in_gossip = member("second", server=True, address="127.0.0.1")
+    site.world.gossip.change(node_in_gossip)
+    await until(lambda: "second" in site.world.role.members.members)
+    for flag in (other, own):
+        with pytest.raises(Unavailable, match="a living node"):
+            await admit(flag, public_part(make_key()))
+    assert (await admit(own, node.keys.public_key())).heritage
 
 
 @pytest.mark.parametrize("hangs", [False, True], ids=["no server answers", "a report hangs"])
