@@ -314,6 +314,8 @@ class EtcdConsensus:
             async with asyncio.timeout(HOLD_S):
                 async for leadership in self.watch_leadership():
                     if leadership.term > term and leadership.leader is not None:
+                        if leadership.is_leader:
+                            break
                         return leadership
         except TimeoutError:
             pass

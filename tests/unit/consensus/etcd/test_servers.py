@@ -13,7 +13,7 @@ from rostra.consensus.etcd import snapshots
 from rostra.consensus.etcd.membership import EtcdMembership
 from rostra.consensus.etcd.methods import delete, put, transaction
 from rostra.consensus.storage.storage import StorageFull
-from rostra.errors import BadRequest, Conflict, NoLeader, NotLeader, Refused, RostraError, UnknownOutcome, Unsupported
+from rostra.errors import BadRequest, Conflict, NoLeader, NotLeader, Refused, RostraError, Timeout, UnknownOutcome, Unsupported
 from rostra.etcd import wire_pb2
 from rostra.v1 import consensus_pb2
 from tests.support.virtual_time import in_virtual_time
@@ -457,6 +457,19 @@ async def test_leadership_goes_to_another_server_on_request() -> None:
         leader = await cluster.leader()
         await until(lambda: len(leader.state.servers) == 2)
         assert (await leader.consensus.transfer_leadership()).leader_name != leader.name
+
+
+@in_virtual_time
+async def test_a_transfer_fails_if_the_leader_is_elected_again() -> None:
+    async with Cluster() as cluster:
+        leader = cluster.start("a")
+        await cluster.leader()
+        cluster.start("b")
+        await until(lambda: len(leader.state.servers) == 2)
+        await cluster.stop("b", kill=True)
+        with pytest.raises(Timeout):
+            await leader.consensus.transfer_leadership()
+        assert leader.consensus.leadership.is_leader
 
 
 # -- versions --------------------------------------------------------------------------------------------------------
