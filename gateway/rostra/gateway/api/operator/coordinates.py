@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import random
 import time
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -95,7 +96,8 @@ class CoordinateEndpoints(Subject):
         self._nodes = nodes
         self._changes: dict[tuple[str, str], Changes] = {}
         """By datacenter, and by what the token of the request may read there."""
-        self._turn = asyncio.Lock()
+        self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        """By datacenter, so that an unresponsive one does not delay queries for the others."""
 
     def routes(self) -> Sequence[Route]:
         read = partial(Route, parameters=("dc", "segment", "index", "wait"), checks=(check_read_parameters, check_partition))
@@ -175,7 +177,7 @@ class CoordinateEndpoints(Subject):
             with self._query_slots:
                 while index <= options.index and (left_s := end - clock()) > 0:
                     await asyncio.sleep(min(left_s, LOOK_S))
-                    async with self._turn:  # the first query looks for all others too
+                    async with self._turns[datacenter]:  # the first query looks for all others too
                         index, found = (await self._look(datacenter, LOOK_S / 2)).of(name)
         if request.parameters.get("segment"):
             return index, []  # there are none

@@ -85,6 +85,26 @@ async def test_a_watcher_waits_until_something_moves(world: World, path: str, mo
     assert world.blocked == 0
 
 
+async def test_a_silent_datacenter_does_not_delay_local_watchers(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(coordinates, "LOOK_S", 0.01)
+    is_asked, responds = asyncio.Event(), asyncio.Event()
+
+    async def silent(datacenter: str) -> dict[str, Coordinate]:
+        is_asked.set()
+        await responds.wait()
+        return {}
+
+    path = "/v1/coordinate/nodes"
+    local = await block(world, f"{path}?index={(await world.get(path)).index}")
+    remote = await block(world, f"{path}?dc=dc2&index={(await world.get(f'{path}?dc=dc2')).index}")
+    monkeypatch.setattr(world.datacenters, "coordinates", silent)
+    await is_asked.wait()
+    world.gossip.coordinates = {"n1": at(0.9)}
+    assert "0.9" in (await asyncio.wait_for(local.receive(), 10)).text
+    responds.set()
+    assert (await remote.receive()).json == []
+
+
 def test_an_index_grows_with_every_change_and_is_the_time() -> None:
     changes = Changes()
     changes.take({"a": at(1), "b": at(1)}, 0.0, 1000.5)
