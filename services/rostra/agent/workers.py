@@ -90,8 +90,7 @@ class DnsWorkers:
         if effective["acl"]["enabled"]:
             document["acl"] = {key: effective["acl"][key] for key in _OF_ACCESS_CONTROL} | {"tokens": {"dns": token}}
         self._document = document
-        if self._running:
-            self._changed.set()
+        self._changed.set()
 
     @property
     def ready(self) -> bool:
@@ -100,6 +99,7 @@ class DnsWorkers:
     async def start(self) -> None:
         if IS_MACOS:
             log.warning("dns_config.workers requires Linux to distribute queries: on macOS, one process receives all of them")
+        self._changed.clear()
         self._write()
 
     async def run(self) -> None:

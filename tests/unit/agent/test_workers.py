@@ -12,10 +12,13 @@ from pathlib import Path
 import pytest
 import uvloop
 
+from rostra.agent.compose.dns import _build_workers
 from rostra.agent.config import load
 from rostra.agent.config.effective import as_json
+from rostra.agent.folder import DataFolder
 from rostra.agent.workers import PRELOADING, WORKER_VARIABLE, DnsWorkers
 from rostra.common.model.identity import Identity
+from tests.support.builders import context_for
 from tests.support.waiting import until
 
 
@@ -77,3 +80,29 @@ async def test_a_worker_preloads_if_its_parent_does(tmp_path, monkeypatch, prelo
         await until((tmp_path / "seen").exists)
         running.cancel()
     assert ((tmp_path / "seen").read_text().strip() == PRELOADING) == preloads
+
+
+@pytest.fixture
+def dns_process(tmp_path, monkeypatch):
+    """Returns a function that adds a DNS process to one data directory. None of its workers is running."""
+    monkeypatch.chdir(tmp_path)
+    folders = []
+
+    def add(*flags):
+        folders.append(DataFolder(tmp_path, ["dns"]))
+        return context_for(load(["-data-dir=.", *flags], {}, role="dns"), Identity("n1", "", "dc1"), folders[-1])
+
+    yield add
+    for folder in folders:
+        folder.release()
+
+
+async def test_a_change_while_no_worker_runs_reaches_the_next_one(dns_process, tmp_path):
+    process = dns_process("-hcl=acl { enabled = true }")
+    workers = _build_workers(process)
+    await workers.start()
+    await process.tokens.set("dns", "s3cret")
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(workers.run())
+        await until(lambda: "s3cret" in (tmp_path / "dns-workers.json").read_text())
+        running.cancel()
