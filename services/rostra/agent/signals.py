@@ -30,6 +30,7 @@ def hold_signals() -> None:
         signal.signal(number, lambda *_: os._exit(0))
     signal.signal(signal.SIGHUP, lambda number, _: _early_hangups.append(number))
     signal.signal(signal.SIGUSR1, _do_nothing)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGHUP])  # a DNS worker starts with it blocked
 
 
 class SignalHandlers:

@@ -148,8 +148,7 @@ class DnsWorkers:
         while True:
             if not await on_disk(self._file.exists):  # another DNS service of the node has removed it at its end
                 await on_disk(self._write)
-            # uvloop's create_subprocess_exec would fork, and gRPC's fork handlers can abort the child.
-            process = start_program(command, env=environment, stdout=subprocess.DEVNULL)
+            process = _start(command, environment)
             ended = end_of(process)
             self._running.add(process)
             log.info("dns worker started", extra={"worker": number, "pid": process.pid})
@@ -161,6 +160,16 @@ class DnsWorkers:
             self._restarts += 1
             log.error("dns worker ended and is started again", extra={"worker": number, "pid": process.pid, "code": process.returncode})
             await asyncio.sleep(_RESTART_S + back_off.next_delay_s())
+
+
+def _start(command: Sequence[str], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
+    """Starts a worker with SIGHUP blocked, so that a reload before ``hold_signals`` does not kill it."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
+    try:
+        # uvloop's create_subprocess_exec would fork, and gRPC's fork handlers can abort the child.
+        return start_program(command, env=environment, stdout=subprocess.DEVNULL)
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
 async def _end(process: subprocess.Popen[bytes], ended: asyncio.Future[None]) -> None:

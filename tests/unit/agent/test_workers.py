@@ -106,3 +106,35 @@ async def test_a_change_while_no_worker_runs_reaches_the_next_one(dns_process, t
         running = tasks.create_task(workers.run())
         await until(lambda: "s3cret" in (tmp_path / "dns-workers.json").read_text())
         running.cancel()
+
+
+async def test_a_reload_waits_until_a_starting_worker_has_its_handlers(tmp_path, monkeypatch):
+    program = tmp_path / "worker"
+    lines = [
+        f"#!{sys.executable}",
+        "import pathlib, signal",
+        "from rostra.agent import signals",
+        "signal.signal(signal.SIGHUP, signal.SIG_DFL)",
+        "signal.raise_signal(signal.SIGHUP)",
+        "signals.hold_signals()",
+        "pathlib.Path(__file__).with_name('reloads').write_text(str(len(signals._early_hangups)))",
+    ]
+    program.write_text("\n".join(lines))
+    program.chmod(0o700)
+    monkeypatch.setattr(sys, "executable", str(program))
+    workers = DnsWorkers(1, Identity("n1", "", "dc1"), tmp_path, [], random.Random(1))
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(workers.run())
+        await until(lambda: workers.stats()["dns_workers"]["restarts"] != "0")
+        running.cancel()
+    assert (tmp_path / "reloads").read_text() == "1"
+
+
+async def test_workers_reload_when_the_node_renews_its_certificate(dns_process):
+    process = dns_process()
+    workers = _build_workers(process)
+    await workers.start()
+    assert not workers._changed.is_set()
+    for notify in process.wiring.certificates.when_changed:
+        notify()
+    assert workers._changed.is_set()

@@ -105,6 +105,7 @@ def _build_workers(process: ProcessContext) -> DnsWorkers:
 
     configure()
     process.reloader.register(lambda new: new.dns, apply=configure, always=True)  # they also reload the log level and certificates
+    process.wiring.certificates.when_changed.append(configure)  # a renewal is not a reload
     if process.tokens is not None:
         process.tokens.listen(configure)
     return workers
