@@ -80,9 +80,13 @@ class DataFolder:
         """Stores the node ID; it is durable when this returns."""
         replace_file(self.path / "node-id", f"{node_id}\n".encode())
 
+    def name(self, role: str) -> str:
+        """Returns the name that tells this process from others with the same role."""
+        return self._names.get(role, role)
+
     def socket(self, role: str) -> str:
         """Returns the address of the role door in this folder."""
-        return f"unix:{self.path / self._names.get(role, role)}.sock"
+        return f"unix:{self.path / self.name(role)}.sock"
 
     def ports(self, role: str) -> Ports:
         """Returns what opens the ports of the role, together with its other processes if it may have any."""

@@ -36,7 +36,6 @@ WORKER_VARIABLE: Final = "_ROSTRA_WORKER"
 """Tells a worker that it is no process of the node: its parent reloads it, and gives it its token."""
 PRELOADING: Final = "preloading"
 """The value of that variable if the parent preloads all names."""
-_FILE: Final = "dns-workers.json"
 _TAKEN_OVER: Final = (
     "domain",
     "alt_domain",
@@ -57,16 +56,25 @@ log = logging.getLogger("rostra.dns")
 
 
 class DnsWorkers:
-    """Runs ``count`` workers for the node ``identity``. ``upstreams`` are their flags ``-gossip=…`` and ``-catalog=…``."""
+    """Runs ``count`` workers for the node ``identity``. ``upstreams`` are their flags ``-gossip=…`` and ``-catalog=…``.
+    ``parent`` is the name of this process in ``folder``."""
 
     name: Final = "dns workers"
 
     def __init__(
-        self, count: int, identity: Identity, folder: Path, upstreams: Sequence[str], rng: random.Random, *, preloads: bool = False
+        self,
+        count: int,
+        identity: Identity,
+        folder: Path,
+        upstreams: Sequence[str],
+        rng: random.Random,
+        *,
+        preloads: bool = False,
+        parent: str = "dns",
     ) -> None:
         self._count = count
         self._identity = identity
-        self._file = folder / _FILE
+        self._file = folder / f"{parent}-workers.json"
         self._upstreams = upstreams
         self._rng = rng
         self._preloads = preloads
@@ -146,7 +154,7 @@ class DnsWorkers:
         environment[PARENT_VARIABLE] = str(os.getpid())
         environment[WORKER_VARIABLE] = PRELOADING if self._preloads else "plain"
         while True:
-            if not await on_disk(self._file.exists):  # another DNS service of the node has removed it at its end
+            if not await on_disk(self._file.exists):  # a DNS service of version 0.10 removes it when it stops
                 await on_disk(self._write)
             process = _start(command, environment)
             ended = end_of(process)

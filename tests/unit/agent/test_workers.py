@@ -138,3 +138,9 @@ async def test_workers_reload_when_the_node_renews_its_certificate(dns_process):
     for notify in process.wiring.certificates.when_changed:
         notify()
     assert workers._changed.is_set()
+
+
+async def test_two_dns_processes_of_a_node_keep_the_settings_of_their_workers_apart(dns_process, tmp_path):
+    for port in (8601, 8602):
+        await _build_workers(dns_process(f"-dns-port={port}")).start()
+    assert {json.loads(file.read_text())["ports"]["dns"] for file in tmp_path.glob("dns*-workers.json")} == {8601, 8602}

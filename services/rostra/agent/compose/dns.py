@@ -89,7 +89,7 @@ def _settings(process: ProcessContext) -> DnsSettings:
 
 
 def _build_workers(process: ProcessContext) -> DnsWorkers:
-    if process.path is None:
+    if process.folder is None:
         raise ConfigError(["dns_config.workers: more than one worker needs -data-dir, which holds the gossip and catalog sockets"])
     upstreams = []
     for name in ("gossip", "catalog"):
@@ -97,7 +97,13 @@ def _build_workers(process: ProcessContext) -> DnsWorkers:
         if addresses:
             upstreams.append(f"-{name}={','.join(addresses)}")
     workers = DnsWorkers(
-        process.settings.dns.workers - 1, process.identity, process.path, upstreams, process.rng, preloads=_preloads(process)
+        process.settings.dns.workers - 1,
+        process.identity,
+        process.folder.path,
+        upstreams,
+        process.rng,
+        preloads=_preloads(process),
+        parent=process.folder.name("dns"),
     )
 
     def configure(_: object = None) -> None:
