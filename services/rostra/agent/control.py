@@ -125,8 +125,10 @@ class Control:
 
     async def stop(self) -> None:
         """Ends the process without leaving the cluster. A leader first transfers its leadership; the process ends even if this fails."""
+        roles = self._process.settings.roles
+        is_needed_to_lead = not roles.observer if roles.run[0] == "catalog" else roles.run[0] not in WITHOUT_DOOR
         try:
-            if self._consensus is not None and self._process.settings.roles.run[0] not in WITHOUT_DOOR:  # a server leads without those
+            if self._consensus is not None and is_needed_to_lead:
                 await self._pass_on_vote(self._consensus)
                 await hand_over(self._consensus)
         finally:

@@ -193,3 +193,14 @@ async def test_who_is_told_to_go_ends_whatever_goes_wrong(how: str) -> None:
 def test_a_stateful_set_that_cannot_have_this_node_is_refused(stateful_set: str, node: str) -> None:
     with pytest.raises(RostraError, match=r"kubernetes\.stateful_set: "):
         load(["-dev", f"-node={node}"], {"ROSTRA_KUBERNETES_STATEFUL_SET": stateful_set})
+
+
+@pytest.mark.parametrize(("flags", "transfers"), [([], 1), (["-observer"], 0)])
+async def test_the_leader_stays_when_an_observer_stops(flags, transfers):
+    loaded = load(["-data-dir=data", *flags], {}, role="catalog")
+    process = context_for(loaded, Identity("n1", OWN.node_id, "dc1", server=True), stop=lambda: None)
+    control = Control(process, Gossip(), None, None)
+    control._consensus = servers = Servers(OWN, OTHER)
+    await control.stop()
+    await process.wiring.close()
+    assert servers.transfers == transfers
