@@ -92,7 +92,7 @@ def _host() -> Mapping[str, Any]:
         "procs": sum(name.isdigit() for name in os.listdir("/proc")),
         "os": sys.platform,
         "platform": release["ID"],
-        "platformFamily": release.get("ID_LIKE", release["ID"]).split()[0],
+        "platformFamily": (release.get("ID_LIKE", "").split() or [release["ID"]])[0],
         "platformVersion": release.get("VERSION_ID", ""),
         "kernelVersion": platform.release(),
         "kernelArch": platform.machine(),

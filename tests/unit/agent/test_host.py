@@ -25,3 +25,8 @@ def test_what_cannot_be_read_is_named_and_the_rest_is_there() -> None:
     assert facts["Disk"] is None
     assert "/nowhere" in facts["Errors"][0]
     assert facts["Memory"]["total"]
+
+
+def test_a_system_with_an_empty_family_is_its_own_family(tmp_path, monkeypatch):
+    monkeypatch.setattr("platform.freedesktop_os_release", lambda: {"ID": "nixos", "ID_LIKE": ""})
+    assert host_facts(str(tmp_path))["Host"]["platformFamily"] == "nixos"
