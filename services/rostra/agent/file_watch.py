@@ -44,14 +44,15 @@ class FileWatch(Part):
 
     name = "file watch"
 
-    def __init__(self, look: Callable[[], Awaitable[Stamps]], reload: Callable[[], Awaitable[None]]) -> None:
-        """``reload`` reports its own errors."""
+    def __init__(self, look: Callable[[], Awaitable[Stamps]], reload: Callable[[], Awaitable[None]], loaded: Stamps | None = None) -> None:
+        """``reload`` reports its own errors. ``loaded`` describes the files when they were read; by default, that is at ``start``."""
         self._look = look
         self._reload = reload
-        self._loaded: Stamps = {}
+        self._loaded = loaded
 
     async def start(self) -> None:
-        self._loaded = await self._look()
+        if self._loaded is None:
+            self._loaded = await self._look()
 
     async def run(self) -> None:
         last = self._loaded

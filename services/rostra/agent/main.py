@@ -70,6 +70,7 @@ from rostra.common.tracing.export import exporting
 from rostra.errors import ConfigError, RostraError
 
 if TYPE_CHECKING:
+    from rostra.agent.file_watch import Stamps
     from rostra.agent.layout.identity import NodeIdentity
 
 log = logging.getLogger("rostra.agent")
@@ -170,6 +171,11 @@ class _Agent:
     def _load(self) -> Loaded:
         return load(self._argv, dict(os.environ), role=self._role)
 
+    def _stamps(self) -> Stamps:
+        from rostra.agent.file_watch import certificate_files, stamps_of
+
+        return stamps_of([*source_files(self._argv, dict(os.environ)), *certificate_files(self._loaded.settings)])
+
     def _log_warnings(self) -> None:
         for warning in self._loaded.warnings:
             if warning not in self._logged:
@@ -200,6 +206,7 @@ class _Agent:
             self._manager.starting()
             self._loaded = self._load()
             settings = self._loaded.settings
+        self._first_stamps = self._stamps() if settings.auto_reload else None  # the files may change during the wait for gossip
         restrict_grpc(settings.tls)
         self._certificates = ProcessCertificates(settings.tls)  # invalid files must stop the start before Consul's data is taken over
         if is_in_consuls(Path(settings.server.data_dir)):
@@ -257,10 +264,10 @@ class _Agent:
             gossip = context.gossip() if context.wiring.reaches("gossip") else None
             parts.append(ExpiryWatch(lambda: [*certificates.lifetimes, *(etcd.lifetimes if etcd else ())], gossip, settings.roles.run[0]))
         if settings.auto_reload:
-            from rostra.agent.file_watch import FileWatch, certificate_files, stamps_of
+            from rostra.agent.file_watch import FileWatch
 
-            stamps = partial(on_disk, lambda: stamps_of([*source_files(self._argv, dict(os.environ)), *certificate_files(settings)]))
-            parts.insert(0, FileWatch(stamps, partial(context.reloader.reload_after, built.control.node.own.started)))
+            reload = partial(context.reloader.reload_after, built.control.node.own.started)
+            parts.insert(0, FileWatch(partial(on_disk, self._stamps), reload, self._first_stamps))
         if self._manager.listens:
             # deploy/debian/postinst reads the roles from this text, so that it never restarts a server.
             title = f"{context.identity.name} in {context.identity.datacenter}: {', '.join(settings.roles.run)}"

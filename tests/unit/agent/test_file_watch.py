@@ -51,3 +51,20 @@ def test_new_files_and_replaced_links_count_but_a_log_in_the_folder_does_not(tmp
         assert changes()
     (tmp_path / "agent.hcl").unlink()
     assert changes()
+
+
+@in_virtual_time
+async def test_a_change_while_the_process_waited_to_start_is_reloaded():
+    async def look():
+        return {Path("agent.hcl"): (2,)}
+
+    async def reload():
+        reloaded.set()
+
+    reloaded = asyncio.Event()
+    watch = FileWatch(look, reload, {Path("agent.hcl"): (1,)})
+    await watch.start()
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(watch.run())
+        await asyncio.wait_for(reloaded.wait(), 10)
+        running.cancel()
