@@ -25,7 +25,7 @@ from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.metrics import RAFT
 from rostra.consensus.storage.snapshot_files import SnapshotFiles
 from rostra.consensus.storage.snapshots import SnapshotStore, SnapshotWriter
-from rostra.consensus.storage.storage import StorageFull, Store
+from rostra.consensus.storage.storage import StorageDamaged, StorageFull, Store
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.consensus")
@@ -256,7 +256,15 @@ class StateMachines(Attachments):
             delivered = await self._transport.send_snapshot(peer, meta, term, self._snapshots.store)
         except RostraError as error:
             log.warning("sending a snapshot failed", extra={"peer": peer.node_id, "error": str(error)})
+            if isinstance(error, StorageDamaged) and meta == self.core.snapshot:
+                self._replace_snapshot(meta)
         if delivered:
             RAFT.observe("raft.replication.installSnapshot", self._clock() - began, peer_id=peer.node_id)
         self.core.snapshot_sent(peer, delivered=delivered)
         self._driver.wake()
+
+    def _replace_snapshot(self, corrupt: SnapshotMeta) -> None:
+        """Asks for a new snapshot, because no peer can catch up from a corrupt or missing one. The core accepts only a later index."""
+        if self._primary is not None and self._snapshot_wanted_at is None and self._may_ask():
+            self._primary.want_snapshot(corrupt.index + 1)
+            self._snapshot_wanted_at = self._clock()

@@ -23,6 +23,7 @@ from rostra.consensus.service.servicer import ConsensusServicer
 from rostra.consensus.service.succession import Status, Succession
 from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.snapshots import FileSnapshots, SnapshotStore
+from rostra.consensus.storage.storage import StorageDamaged
 from rostra.errors import Unavailable, UnknownOutcome
 from rostra.v1.consensus_pb2 import ConsensusServiceGetStatusRequest
 
@@ -107,8 +108,12 @@ class Link:
             return False
         size, checksum = snapshots.measure(meta)
         writer = await server.state_machines.begin_snapshot(meta, size)
-        for chunk in snapshots.read(meta, writer.offset):
-            await server.state_machines.write_snapshot(writer, chunk)
+        try:
+            for chunk in snapshots.read(meta, writer.offset):
+                await server.state_machines.write_snapshot(writer, chunk)
+        except StorageDamaged:
+            await server.state_machines.pause_snapshot(writer)
+            raise
         await server.state_machines.install_snapshot(writer, meta, term, self.own, size=size, checksum=checksum)
         return True
 

@@ -15,7 +15,7 @@ from rostra.common.role_clients.consensus import configuration_from_proto, confi
 from rostra.consensus.core.model import ChangeAction, EntryKind, Member, ReadMode, Suffrage
 from rostra.consensus.raft.driver import Consensus
 from rostra.consensus.raft.membership import RaftMembership
-from rostra.consensus.service.attachment import Attachment, Entries, Restore
+from rostra.consensus.service.attachment import Attachment, Entries, Restore, SnapshotWanted
 from rostra.consensus.service.proposals import Outcome
 from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.recovery import recover_from_file
@@ -293,3 +293,32 @@ async def test_a_server_that_led_without_the_survivor_of_a_recovery_does_not_mix
         progress = leader.core.progress[lost.core.id]
         await until(lambda: progress.match_index or "contradicts the state" in caplog.text)
         assert not progress.match_index
+
+
+@pytest.mark.parametrize("fault", ["corrupt", "missing"])
+async def test_a_leader_replaces_a_snapshot_that_it_cannot_read_for_a_new_server(tmp_path: Path, fault: str) -> None:
+    async with cluster(tmp_path) as (network, _):
+        leader = await leader_of(network)
+        index = places(await leader.propose([b"x"] * 20))[-1]
+        machine = leader.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)
+        await applied_by(machine, index)
+        await machine.offer_snapshot(index, one(b"the-state"))
+        (path,) = (tmp_path / leader.core.id.node_id).glob("snapshots/*.snapshot")
+        if fault == "missing":
+            path.unlink()
+        else:
+            path.write_bytes(path.read_bytes().replace(b"the-state", b"the-stale"))
+
+        new = network.start("n4")
+        await leader.change_membership(ChangeAction.ADD_LEARNER, Member(new.core.id, Suffrage.LEARNER, "n4"))
+        async with asyncio.timeout(10):
+            wanted = 0
+            while not 0 < wanted <= machine.applied_index:
+                match await anext(machine):
+                    case Entries(entries):
+                        machine.applied(entries[-1].index)
+                    case SnapshotWanted(minimum_index):
+                        wanted = minimum_index
+        await machine.offer_snapshot(machine.applied_index, one(b"the-state"))
+        (last,) = places(await leader.propose([b"later"]))
+        assert await applied_commands(new, last) == [b"the-state", b"later"]
