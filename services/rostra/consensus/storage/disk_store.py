@@ -91,10 +91,11 @@ class DiskStore:
         if any(write.shrink for write in writes):
             self._make_room(writes)
         room = room_for(writes)
-        self._tree.require_room(self._pending_room + room)
+        restores = any(write.restore for write in writes)  # the older snapshot and the log take room until this write is done
+        self._tree.require_room(self._pending_room + room, may_use_reserve=restores)
         data = _ENCODE(writes)
         if not self._journal.has_room(len(data)) or any(write.snapshot is not None or write.compact_to for write in writes):
-            self._settle(writes)
+            self._settle(writes, may_use_reserve=restores)
             return
         try:
             self._journal.append(data)

@@ -253,8 +253,9 @@ def test_a_shrunk_log_has_everything_also_after_a_crash(tmp_path: Path) -> None:
 def test_a_compaction_does_not_overtake_a_restore(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     store = filled(tmp_path)
     monkeypatch.setattr(LmdbStore, "free_bytes", lambda _: 5 * MB)
+    too_large = Write(3, restore=True, snapshot=snapshot(90), entries=[entry(91, data=bytes(3 * MB))])
     with pytest.raises(StorageFull):
-        store.perform([Write(3, restore=True, snapshot=snapshot(90)), Write(4, snapshot=snapshot(90), shrink=True)])
+        store.perform([too_large, Write(4, snapshot=snapshot(90), shrink=True)])
     assert store.recover().snapshot is None
     store.close()
 

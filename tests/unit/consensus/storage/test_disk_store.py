@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from rostra.consensus.core.model import HardState, Write
+from rostra.consensus.core.model import Entry, EntryKind, HardState, SnapshotMeta, Write
 from rostra.consensus.storage.check import _check_length
 from rostra.consensus.storage.disk_store import JOURNAL_FILE, DiskStore
 from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
@@ -137,3 +137,20 @@ def test_a_log_from_which_much_was_removed_does_not_look_as_if_it_was_cut_short(
             _check_length(Path(shutil.copy(tmp_path / "raft" / LOG_FILE, tmp_path)))
     store.close()
     _check_length(tmp_path / "raft" / LOG_FILE)
+
+
+def test_a_snapshot_from_the_leader_may_use_the_reserve_but_later_entries_may_not(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = DiskStore(tmp_path)
+    received = SnapshotMeta("received", "cluster", 50, 2, 0, b"", 1)
+    restore = Write(1, restore=True, snapshot=received)
+    try:
+        monkeypatch.setattr(LmdbStore, "free_bytes", lambda _: 0)
+        with pytest.raises(StorageFull):
+            store.perform([restore])
+        monkeypatch.setattr(LmdbStore, "free_bytes", lambda _: 10 * 1024**2)
+        store.perform([restore])
+        assert store.latest_snapshot == received
+        with pytest.raises(StorageFull):
+            store.perform([Write(2, entries=[Entry(51, 2, EntryKind.COMMAND, 0, b"x")])])
+    finally:
+        store.close()
