@@ -165,8 +165,7 @@ class Driver:
             async with asyncio.timeout_at(stream.deadline):
                 reader, writer = await asyncio.open_connection(*stream.address.endpoint)
                 try:
-                    writer.write(stream.data)
-                    await writer.drain()
+                    await _write(writer, stream.data)
                     answer = await self._read_message(reader, StreamDecoder(self._envelope, dialled=False))
                 finally:
                     writer.close()
@@ -207,8 +206,7 @@ class Driver:
         try:
             async with asyncio.timeout(self._core.config.timing.stream_timeout_s):
                 if (answer := await self._answer(reader)) is not None:
-                    writer.write(answer)
-                    await writer.drain()
+                    await _write(writer, answer)
         except TimeoutError:
             self.counters["streams_timed_out"] += 1
         except OSError:
@@ -240,3 +238,11 @@ class Driver:
         finally:
             self._buffered_bytes -= held_bytes
         return None
+
+
+async def _write(writer: asyncio.StreamWriter, data: bytes) -> None:
+    """Raises ``OSError`` if the connection is lost."""
+    if writer.is_closing():  # uvloop would raise RuntimeError
+        raise ConnectionResetError("it closed the connection")
+    writer.write(data)
+    await writer.drain()
