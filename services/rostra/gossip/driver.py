@@ -168,7 +168,7 @@ class Driver:
                     await _write(writer, stream.data)
                     answer = await self._read_message(reader, StreamDecoder(self._envelope, dialled=False))
                 finally:
-                    writer.close()
+                    writer.transport.abort()
         except TimeoutError:
             error = "it did not answer in time"
         except OSError as problem:
@@ -209,6 +209,7 @@ class Driver:
                     await _write(writer, answer)
         except TimeoutError:
             self.counters["streams_timed_out"] += 1
+            writer.transport.abort()  # ``close`` would wait until the peer has read the rest
         except OSError:
             self.counters["streams_broken"] += 1
 
