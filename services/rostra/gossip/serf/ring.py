@@ -32,6 +32,8 @@ class Ring(Generic[Identity]):
     def add(self, ltime: int, identity: Identity, size: int) -> bool:
         """Returns True if the identity is new, and records it with its ``size`` in bytes. Raises ``WireError`` if it is too old to know
         whether it is new, or if there is no room even after everything older was removed."""
+        if size > BYTES_MAX:
+            raise WireError(Reason.OVERSIZED, "event")
         self.clock.witness(ltime)
         if ltime < max(self._forgotten_before, self.clock.time - RING_SLOTS):
             raise WireError(Reason.STALE, "Lamport time")

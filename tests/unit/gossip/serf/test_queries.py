@@ -365,6 +365,15 @@ class TestUserEvents:
         with pytest.raises(WireError, match=Reason.STALE):
             events.receive(UserEvent(ltime=kept[0] - 1, name="was it there?", payload=b""))
 
+    @pytest.mark.parametrize("earlier", [0, 1])
+    def test_an_event_larger_than_the_whole_history_is_refused_and_evicts_nothing(self, earlier: int) -> None:
+        events = UserEvents()
+        for ltime in range(earlier):
+            events.receive(UserEvent(ltime=ltime, name="small", payload=b""))
+        with pytest.raises(WireError, match=Reason.OVERSIZED):
+            events.receive(UserEvent(ltime=5, name="large", payload=bytes(BYTES_MAX)))
+        assert len(events.past()) == earlier
+
     def test_one_time_alone_costs_bounded_memory_too(self) -> None:
         events = UserEvents()
 
