@@ -103,7 +103,7 @@ class Core:
         self.awareness = Awareness(timing.awareness_max_multiplier)
         self.coordinates = CoordinateClient(rng)
         self._node_queue = BroadcastQueue(timing.retransmit_mult)
-        self._serf_queues = SerfQueues(timing)
+        self._serf_queues = SerfQueues(timing, envelope.packet_overhead)
         self.membership = Membership(
             local, timing=timing, awareness=self.awareness, broadcasts=self._node_queue, rng=rng, admit=config.admit, same_node=same_id
         )

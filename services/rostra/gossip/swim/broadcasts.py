@@ -30,7 +30,8 @@ def retransmit_limit(mult: int, members: int) -> int:
 class BroadcastQueue:
     """Messages that wait for a packet. A full queue drops the message that has been sent most often."""
 
-    def __init__(self, retransmit_mult: int, max_depth: int = _MAX_DEPTH) -> None:
+    def __init__(self, retransmit_mult: int, max_depth: int = _MAX_DEPTH, *, max_bytes: float = math.inf) -> None:
+        self._max_bytes = max_bytes
         self._retransmit_mult = retransmit_mult
         self._max_depth = max_depth
         self._queue: SortedKeyList = SortedKeyList(key=lambda broadcast: broadcast[:3])
@@ -42,12 +43,15 @@ class BroadcastQueue:
         return len(self._queue)
 
     def add(self, message: bytes, subject: Hashable | None = None) -> int:
-        """Queues ``message`` and returns its number. It replaces a queued message about the same ``subject``."""
+        """Queues ``message`` and returns its number. It replaces a queued message about the same ``subject``. A message
+        longer than ``max_bytes`` is dropped: no packet could take it, so it would stay forever."""
+        self._last_id += 1
+        if len(message) > self._max_bytes:
+            return self._last_id
         if subject is not None and (overtaken := self._by_subject.get(subject)) is not None:
             self._discard(overtaken)
         elif len(self._queue) >= self._max_depth:
             self._discard(self._queue[-1])
-        self._last_id += 1
         self._insert(Broadcast(0, -len(message), -self._last_id, message, subject))
         return self._last_id
 

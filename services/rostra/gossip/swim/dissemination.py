@@ -26,10 +26,11 @@ class SendPacket(NamedTuple):
 class SerfQueues:
     """The broadcast queues of Serf's layer, most important first."""
 
-    def __init__(self, timing: Timing) -> None:
-        self.intents = BroadcastQueue(timing.retransmit_mult)
-        self.queries = BroadcastQueue(timing.retransmit_mult)
-        self.events = BroadcastQueue(timing.retransmit_mult)
+    def __init__(self, timing: Timing, packet_overhead: int = 0) -> None:
+        max_bytes = timing.packet_bytes - packet_overhead - COMPOUND_HEADER_BYTES - COMPOUND_PART_BYTES
+        self.intents = BroadcastQueue(timing.retransmit_mult, max_bytes=max_bytes)
+        self.queries = BroadcastQueue(timing.retransmit_mult, max_bytes=max_bytes)
+        self.events = BroadcastQueue(timing.retransmit_mult, max_bytes=max_bytes)
 
     @property
     def in_order(self) -> tuple[BroadcastQueue, ...]:

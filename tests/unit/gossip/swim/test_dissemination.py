@@ -125,3 +125,12 @@ def alone(now: float) -> Core:
 
 def meet(core: Core, now: float) -> None:
     core.membership.on_alive(Alive(incarnation=1, node="peer", ip=PEER.ip, port=PEER.port, meta=b"", versions=bytes(OURS)), now)
+
+
+@pytest.mark.parametrize(("size", "is_sent"), [(1396, True), (1397, False)])
+def test_a_broadcast_is_queued_only_if_it_fits_into_a_datagram(size: int, is_sent: bool) -> None:
+    bench = Bench()
+    for queue in bench.serf.in_order:
+        queue.add(bytes(size))
+    assert bench.dissemination.is_idle is not is_sent
+    assert bool(bench.gossip()) is is_sent
