@@ -94,9 +94,9 @@ def test_every_answer_says_what_the_token_may_hide_whatever_exists(fleet: Guarde
 
 
 @contextmanager
-def stream(node: Deployment, secret: str) -> Iterator[tuple[Any, Iterator[str]]]:
-    """The first answer in a stream of the services, and the lines after it."""
-    url, headers = f"http://{node.api.address}/v1/console/watch?list=services", {"X-Consul-Token": secret}
+def stream(node: Deployment, secret: str, name: str = "services") -> Iterator[tuple[Any, Iterator[str]]]:
+    """The first answer in the stream of a list, and the lines after it."""
+    url, headers = f"http://{node.api.address}/v1/console/watch?list={name}", {"X-Consul-Token": secret}
     with httpx.stream("GET", url, headers=headers, timeout=30, **PLAIN) as answer:
         lines = answer.iter_lines()
         assert next(lines) == "event: all"
@@ -112,3 +112,13 @@ def test_a_stream_ends_when_its_token_is_deleted(fleet: Guarded) -> None:
             fleet.delete(token)
             assert "event: all" not in list(lines)
         assert status(node, token.secret, "/v1/console/watch?list=nodes") == REFUSED
+
+
+def test_a_token_without_acl_read_gets_no_authors_from_the_stream_of_another(fleet: Guarded) -> None:
+    auditor, reader = fleet.create(WEB_ONLY + ' acl = "read"'), fleet.create(WEB_ONLY)
+    node = fleet.followers()[0]
+    for name, field in (("changes", "rows"), ("now", "changes")):
+        with stream(node, auditor.secret, name) as (shown, _), stream(node, reader.secret, name) as (hidden, _):
+            assert [any(row["by"]["kind"] for row in each[field]) for each in (shown, hidden)] == [True, False]
+    fleet.delete(auditor)
+    fleet.delete(reader)

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from rostra.common.access.caller import unrestricted
-from rostra.common.access.levels import Resource
+from rostra.common.access.levels import Level, Resource
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.gateway.api.base.rights import READ, SEE_KEYS, SEE_NODES, SEE_SERVICES, SEE_SESSIONS, On, Right
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Handler, Route
@@ -142,7 +142,8 @@ class ConsoleEndpoints(Subject):
         # Only the servers know whether the names of keys need the right to list them.
         listable = caller.permissions.listable_set() if name in ("now", "changes", "locks") else ""
         unchecked = request.secret if caller is unrestricted() else ""  # only the catalog knows what this token may see
-        question = name, _shared(request.parameters), caller.visible_set(*SHOWN), listable, unchecked
+        sees_authors = caller.permissions.allows(Resource.ACL, Level.READ, "")  # also enforced in report mode
+        question = name, _shared(request.parameters), caller.visible_set(*SHOWN), listable, sees_authors, unchecked
         events = await self._watches.stream(name, question, partial(source, request), request.rights)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
             return StreamedAnswer((GZIP, *STREAM_HEADERS), gzipped(events))
