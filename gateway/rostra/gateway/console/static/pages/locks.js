@@ -95,10 +95,12 @@ async function allLocks(datacenter, text = "", signal) {
   return rows;
 }
 
+/** The locks that a session holds now. @param {Page} page @param {string} session @param {string} node */
+const heldBy = async (page, session, node) => (await allLocks(page.route.dc, node)).filter((lock) => lock.session === session);
+
 /** @param {Page} page @param {any} lock */
 async function release(page, { key, session, name, node }) {
-  const { dc } = page.route;
-  const locks = (await allLocks(dc, node)).filter((lock) => lock.session === session);
+  const locks = await heldBy(page, session, node);
   await endSession(page, { ID: session, Name: name, Node: node }, locks.length ? locks : [{ key, deletes: false }]);
 }
 
@@ -126,6 +128,8 @@ async function endSession(page, { ID, Name, Node }, locks) {
     write: async () => {
       const found = await get(withQuery(`/v1/session/info/${ID}`, { dc }));
       if (!found?.length) throw new Conflict(t("locks.gone"));
+      const reviewed = new Set(locks.map(({ key }) => key));
+      if ((await heldBy(page, ID, Node)).some(({ key }) => !reviewed.has(key))) throw new Conflict();
       await write("PUT", path);
     },
   });
@@ -155,7 +159,7 @@ function sessions(page, dc) {
   const columns = [
     { title: t("locks.session"), cell: (/** @type {any} */ row) => holder({ name: row.Name, session: row.ID, node: row.Node }) },
     { title: "ID", narrow: false, cell: (/** @type {any} */ row) => h("span", { class: "code" }, row.ID) },
-    ...button(page, t("locks.end_session"), (row) => endSession(page, row, [])),
+    ...button(page, t("locks.end_session"), async (row) => endSession(page, row, await heldBy(page, row.ID, row.Node))),
   ];
   return table(columns, answer, (row) => row.ID, { label: t("locks.idle") });
 }
