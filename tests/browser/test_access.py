@@ -164,3 +164,18 @@ def test_the_addresses_of_consuls_console(visitor: Visitor) -> None:
         expect(visitor.page.get_by_role("heading", level=1)).to_have_text(heading)
         expect(visitor.page.get_by_role("link", name=tab, exact=True)).to_have_attribute("aria-current", "page")
         visitor.check_accessibility()
+
+
+def test_a_merge_does_not_restore_a_policy_that_was_revoked_meanwhile(visitor: Visitor, guarded: Deployment) -> None:
+    token = create(guarded.api, "token", Policies=[{"Name": "global-management"}])
+    enter(visitor, MANAGEMENT)
+    visitor.open(f"dc1/acls/tokens/{token['AccessorID']}")
+    visitor.click("Edit")
+    visitor.page.get_by_label("Description").fill("mine")
+    visitor.page.get_by_label("Add to: Policies").select_option("shop")
+    guarded.api.put(f"/v1/acl/token/{token['AccessorID']}", {**token, "Policies": [], "Description": "theirs"}).raise_for_status()
+    visitor.click("Review …")
+    visitor.click("Write")
+    visitor.click("Look at the new state")
+    expect(visitor.page.get_by_role("textbox", name="Policies")).to_have_value("shop")
+    expect(visitor.page.get_by_label("Description")).to_have_value("mine")

@@ -31,6 +31,17 @@ def test_any_two_texts(visitor: Visitor) -> None:
     check()
 
 
+def test_a_merge_never_joins_two_lines(visitor: Visitor) -> None:
+    visitor.open()
+    for texts, merged, clashes in (
+        (["a\n", "a\nb", "a\nc"], "a\nb", 1),
+        (["a", "a\nb", "a\nc"], "a\nc\nb", 0),
+        (["a\n", "a\nb\n", "a\nc\n"], "a\nc\nb\n", 0),
+        (["", "4", "5"], "5\n4", 0),
+    ):
+        assert visitor.page.evaluate("texts => $modules.$difference.merge(...texts)", texts) == {"text": merged, "clashes": clashes}
+
+
 def applied(old: str, now: str, changes: list[dict[str, int]]) -> str:
     """The new text, made from the old one and the changes."""
     before, after, made, at = lines(old), lines(now), [], 0

@@ -250,7 +250,10 @@ async function send(path, record, draft) {
 async function rebase(page, kind, draft) {
   const now = await get(withQuery(recordPath(kind, draft.base[KINDS[kind].id]), { dc: page.route.dc }));
   const [old, theirs] = [textsOf(kind, draft.base), textsOf(kind, now)];
-  for (const name of Object.keys(old)) draft.texts[name] = merge(old[name], draft.texts[name] ?? "", theirs[name]).text;
+  for (const { name, lines, code } of KINDS[kind].fields) {
+    if (lines || code) draft.texts[name] = merge(old[name], draft.texts[name], theirs[name]).text;
+    else if (draft.texts[name] === old[name]) draft.texts[name] = theirs[name];
+  }
   draft.base = now;
   page.update();
 }

@@ -71,7 +71,8 @@ function walkBack(steps, x, y) {
  * @param {string} base @param {string} mine @param {string} theirs @returns {{text: string, clashes: number}}
  */
 export function merge(base, mine, theirs) {
-  const [old, own, other] = [base, mine, theirs].map(lines);
+  // The last line gets an end too, so that appending a line neither changes it nor joins it.
+  const [old, own, other] = [base, mine, theirs].map((text) => lines(text && `${text}\n`));
   const ours = changes(old, own).map((change) => ({ ...change, lines: own.slice(change.new_from, change.new_to) }));
   const others = changes(old, other).map((change) => ({ ...change, lines: other.slice(change.new_from, change.new_to) }));
   const news = others.filter((change) => !ours.some((each) => isSame(each, change)));
@@ -83,7 +84,7 @@ export function merge(base, mine, theirs) {
     merged.push(...old.slice(at, change.from), ...change.lines);
     at = change.to;
   }
-  return { text: [...merged, ...old.slice(at)].join(""), clashes: news.length - kept.length };
+  return { text: [...merged, ...old.slice(at)].join("").slice(0, -1), clashes: news.length - kept.length };
 }
 
 /** @param {Change & {lines: string[]}} a @param {Change & {lines: string[]}} b */
