@@ -1,5 +1,7 @@
 """Pages that stay open: while the agent restarts, and ten at once."""
 
+import signal
+
 import pytest
 from playwright.sync_api import expect
 
@@ -61,3 +63,22 @@ def test_ten_open_tabs_are_all_live(browser, agent):
             expect(tab.page.get_by_role("link", name="newcomer", exact=True)).to_be_visible()
             assert tab.complaints == []
         agent.api.deregister("newcomer")
+
+
+def test_a_page_is_not_live_while_its_agent_is_frozen(browser, own):
+    with browser.new_context(locale="en-GB") as context, visiting(context, own.http_address) as visitor:
+        page, lost = visitor.page, visitor.page.get_by_text("Not connected since")
+        page.clock.install()
+        visitor.open("dc1/nodes")
+        for name in ("first", "second", "third"):
+            page.clock.fast_forward("00:20")
+            own.api.register(name, "10.0.3.1")
+            expect(page.get_by_role("link", name=name, exact=True)).to_be_visible()
+            assert lost.count() == 0
+        own.only.send(signal.SIGSTOP)
+        try:
+            page.clock.fast_forward("10:00")
+            expect(lost).to_be_visible()
+        finally:
+            own.only.send(signal.SIGCONT)
+        expect(lost).to_be_hidden()

@@ -5,6 +5,8 @@ import { Failure, get, request, sleep, takeFirst, withQuery } from "./server.js"
 const FIRST_PAUSE_S = 1;
 const LONGEST_PAUSE_S = 30;
 const POLL_S = 10;
+/** The agent sends a comment every 15 s, so a stream that is silent for this long is dead. */
+const SILENCE_S = 45;
 const MOST_STREAMS = 4;
 /** Of a list at one time. With 200 rows, a tab grew above 100 MB after a few lists: browsers free what was shown before only later. */
 export const ROWS = 100;
@@ -144,8 +146,15 @@ async function* events(response) {
   const reader = /** @type {ReadableStream<Uint8Array>} */ (response.body).getReader();
   const decoder = new TextDecoder();
   let text = "";
+  let isSilent = false;
+  const giveUp = () => {
+    isSilent = true;
+    reader.cancel();
+  };
   for (;;) {
-    const { done, value } = await reader.read();
+    const timer = setTimeout(giveUp, SILENCE_S * 1000);
+    const { done, value } = await reader.read().finally(() => clearTimeout(timer));
+    if (isSilent) throw new Failure(0, "");
     if (done) return;
     text += decoder.decode(value, { stream: true });
     const parts = text.split("\n\n");
