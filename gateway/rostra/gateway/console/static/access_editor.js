@@ -47,7 +47,7 @@ export function recordView(page, kind, id) {
       { class: "actions" },
       mayWrite(page, "acl") && change(t("keys.edit"), () => (begin(kind, answer), draw()), { class: "primary" }),
       mayDelete(page, answer) && change(t("keys.delete"), () => remove(page, kind, answer), { class: "danger" }),
-      copy(page, t("copy.curl"), curl(recordPath(kind, answer[KINDS[kind].id]))),
+      copy(page, t("copy.curl"), curl(withQuery(recordPath(kind, answer[KINDS[kind].id]), { dc: page.route.dc }))),
       kind === "tokens" && h("a", { href: to("acls", { token: answer.AccessorID }) }, t("access.questions")),
     ),
     h(

@@ -60,7 +60,7 @@ export class Page {
   begin() {
     const source = this.module.source?.(this.route);
     this.list = source?.list ?? "";
-    this.question = source ? withQuery(source.list, source.parameters) : "";
+    this.question = source ? withQuery(source.list, { dc: this.route.dc, ...source.parameters }) : "";
     this.stop_following();
     if (!source) return;
     const parameters = { dc: this.route.dc, ...source.parameters };
@@ -153,7 +153,7 @@ export class Page {
     history.replaceState(null, "", url);
     this.route = /** @type {Route} */ (routeOf(url));
     const question = this.module.source?.(this.route);
-    if (question && withQuery(question.list, question.parameters) !== this.question) this.begin();
+    if (question && withQuery(question.list, { dc: this.route.dc, ...question.parameters }) !== this.question) this.begin();
     this.update();
   }
 

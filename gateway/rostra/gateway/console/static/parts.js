@@ -269,6 +269,9 @@ export function curl(path, { method = "GET", body } = {}) {
 /** A text as one word of a shell. @param {string} text */
 export const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 
+/** The flag that sends a command to the page's datacenter; empty for the agent's own. @param {Page} page */
+export const datacenterFlag = ({ route: { dc } }) => (dc === agent.datacenter ? "" : ` -datacenter=${quoted(dc)}`);
+
 const NEWS_MS = 10_000;
 
 /** Tells people who cannot see the page how many more are critical, at most once in ten seconds. @param {Page} page */

@@ -1,7 +1,7 @@
 // What happened, the newest first.
 
 import { h } from "../dom.js";
-import { badge, copy, curl, mark, nothingIn, select } from "../parts.js";
+import { badge, copy, curl, datacenterFlag, mark, nothingIn, select } from "../parts.js";
 import { to, toInstance, toKey, toNode, toService } from "../routes.js";
 import { agent } from "../server.js";
 import { clock, duration, exactly, now } from "../times.js";
@@ -30,7 +30,7 @@ export default {
       " ",
       page.route.query.has("before") && h("button", { onclick: () => page.ask({ before: "" }) }, t("changes.newest")),
       h("p", { class: "foot" }, t("changes.reaches", { time: duration(now() - reaches_ms) }), " ", hides_authors && t("by.hidden")),
-      copy(page, t("copy.command"), `rostra changes -last ${page.route.query.get("last") ?? SPANS[1]}`),
+      copy(page, t("copy.command"), `rostra changes${datacenterFlag(page)} -last ${page.route.query.get("last") ?? SPANS[1]}`),
       " ",
       copy(page, t("copy.curl"), curl(`/v1/console/${page.question}`)),
     ];

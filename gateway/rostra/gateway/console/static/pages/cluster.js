@@ -3,10 +3,10 @@
 import { explain } from "../app.js";
 import { h } from "../dom.js";
 import { links } from "../links.js";
-import { badge, copy, curl, hides, loadStatus, mark, table } from "../parts.js";
+import { badge, copy, curl, datacenterFlag, hides, loadStatus, mark, table } from "../parts.js";
 import { picture } from "../picture.js";
 import { may } from "../rights.js";
-import { agent, get } from "../server.js";
+import { agent, get, withQuery } from "../server.js";
 import { duration, since } from "../times.js";
 import { verdictTable } from "../verdicts.js";
 import { number, t } from "../words.js";
@@ -38,9 +38,9 @@ export default {
         from_leader && h("li", null, t("cluster.term", { term })),
         h("li", null, members_known ? t("cluster.members", members) : t("cluster.no_members")),
       ),
-      copy(page, t("copy.command"), "rostra operator raft list-peers"),
+      copy(page, t("copy.command"), `rostra operator raft list-peers${datacenterFlag(page)}`),
       " ",
-      copy(page, t("copy.curl"), curl("/v1/operator/autopilot/health")),
+      copy(page, t("copy.curl"), curl(withQuery("/v1/operator/autopilot/health", { dc: page.route.dc }))),
       links(page),
       h("h2", null, t("cluster.upkeep")),
       page.route.dc === agent.datacenter ? upkeep(page) : h("p", { class: "quiet" }, t("cluster.upkeep_there", { dc: page.route.dc })),
