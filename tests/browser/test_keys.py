@@ -215,3 +215,14 @@ def test_the_addresses_of_consuls_console(visitor: Visitor, stored: Stored) -> N
     for address, leads_to in (("config/old/edit", "config/old"), ("config/create", "config/?create=1"), ("create", "?create=1")):
         visitor.open(f"dc1/kv/{address}")
         expect(visitor.page).to_have_url(f"{visitor.console}dc1/kv/{leads_to}")
+
+
+@pytest.mark.parametrize("status", [429, 503])
+def test_a_refused_write_promises_no_retry(visitor: Visitor, stored: Stored, status: int) -> None:
+    stored.write("config/limited", "1")
+    visitor.allow(f"status of {status}")
+    visitor.page.route("**/limited?cas=*", lambda route: route.fulfill(status=status, body="rate limit exceeded"))
+    visitor.open("dc1/kv/config/limited")
+    visitor.click("Delete …")
+    visitor.click("Delete the key")
+    expect(dialog(visitor).get_by_role("alert")).to_have_text("The server says: rate limit exceeded")

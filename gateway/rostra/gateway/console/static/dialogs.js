@@ -29,6 +29,8 @@ import { t } from "./words.js";
  */
 
 const CONTEXT = 3;
+/** The usual words for these statuses promise a retry, which no dialog makes. */
+const RETRIED = [429, 503];
 
 /** `write` throws this if the object changed since the user saw it, and nothing was written. */
 export class Conflict extends Error {}
@@ -183,6 +185,7 @@ function contents(plan, state, frame, on) {
 /** @param {Error} error */
 function inWords(error) {
   if (error instanceof Conflict) return error.message || t("write.conflict");
+  if (error instanceof Failure && RETRIED.includes(error.status)) return t("error.other", { text: error.message });
   return explain(error instanceof Failure ? error : new Failure(0, String(error)));
 }
 
