@@ -226,3 +226,13 @@ def test_a_refused_write_promises_no_retry(visitor: Visitor, stored: Stored, sta
     visitor.click("Delete …")
     visitor.click("Delete the key")
     expect(dialog(visitor).get_by_role("alert")).to_have_text("The server says: rate limit exceeded")
+
+
+def test_a_missing_key_is_not_mistaken_for_the_one_with_its_clean_name(visitor: Visitor, stored: Stored) -> None:
+    stored.write("config/twin", "clean")
+    visitor.open("dc1/kv/?key=config//twin")
+    expect(visitor.page.locator("main")).to_contain_text("There is no key with this name.")
+    visitor.click("Create the key")
+    value(visitor).fill("other")
+    write(visitor, "Create the key")
+    assert (stored.value("config/twin"), stored.value("config//twin")) == (b"clean", b"other")

@@ -44,6 +44,8 @@ export async function readEntry(path, signal) {
   try {
     const text = await (await request(path, { signal })).text();
     const [{ Key, Value, Session, ModifyIndex }] = JSON.parse(text);
+    // For a missing "a//b", the API returns "a/b".
+    if (keyPath(Key, agent.datacenter) !== path.split("?")[0]) return null;
     const bytes = decoded(Value ?? "");
     const flags = /"Flags": ?(\d+)/.exec(text)?.[1] ?? "0";
     return { key: Key, bytes, text: textOf(bytes), flags, session: Session ?? "", index: ModifyIndex };
