@@ -179,3 +179,14 @@ def test_a_merge_does_not_restore_a_policy_that_was_revoked_meanwhile(visitor: V
     visitor.click("Look at the new state")
     expect(visitor.page.get_by_role("textbox", name="Policies")).to_have_value("shop")
     expect(visitor.page.get_by_label("Description")).to_have_value("mine")
+
+
+def test_a_policy_that_was_opened_by_name_is_shown_after_a_rename(visitor: Visitor, guarded: Deployment) -> None:
+    create(guarded.api, "policy", Name="former", Rules=RULES)
+    enter(visitor, MANAGEMENT)
+    visitor.open("dc1/acls/policies/former")
+    visitor.click("Edit")
+    visitor.page.get_by_role("textbox", name="Name", exact=True).fill("renamed")
+    visitor.click("Review …")
+    visitor.click("Write")
+    expect(visitor.page.get_by_role("heading", level=1)).to_have_text("renamed")

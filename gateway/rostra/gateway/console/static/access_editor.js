@@ -231,7 +231,7 @@ async function save(page, kind, name, draft) {
   if (!done) return page.update();
   drafts.delete(name);
   page.forget("/v1/acl/");
-  if (!id) await go(to(`acls/${kind}/${encodeURIComponent(written[KINDS[kind].id])}`), { replace: true });
+  if (!id || written.Name !== base.Name) await go(to(`acls/${kind}/${encodeURIComponent(written[KINDS[kind].id])}`), { replace: true });
 }
 
 /** Writes a record that nobody else has changed. The API has no condition for that. @param {string} path @param {AccessRecord} record @param {Draft} draft */
