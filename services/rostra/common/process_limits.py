@@ -15,7 +15,7 @@ import subprocess
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from rostra.common.system import O_PATH, highest_open_files
+from rostra.common.system import highest_open_files
 
 SPARE_FILES: Final = 64
 """Descriptors that other threads may open while a program is started."""
@@ -39,13 +39,13 @@ def set_agent_limits() -> None:
 def start_program(args: Sequence[str], **options: Any) -> subprocess.Popen[bytes]:
     """``subprocess.Popen`` with the umask and the limit that the agent was started with.
 
-    A child inherits the present limit, so the agent lowers its own limit during the start. This is harmless if the next free descriptor is
-    well below the limit, because the system always assigns the lowest one. Otherwise the agent sets the child's limit just after its start.
+    A child inherits the present limit, so the agent lowers its own limit during the start. This is harmless if the last ``SPARE_FILES``
+    descriptors below the limit are free. Otherwise the agent sets the child's limit just after its start.
     ``preexec_fn`` is not used, because it would copy the whole agent each time."""
     if _open_files is None or _open_files[0] == _open_files[1]:
         return subprocess.Popen(args, umask=_umask, **options)  # noqa: S603 - the caller's to judge
     soft, hard = _open_files
-    is_lowered = _next_descriptor() < soft - SPARE_FILES
+    is_lowered = all(map(_is_free, range(soft - SPARE_FILES, soft)))
     try:
         if is_lowered:
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
@@ -59,10 +59,12 @@ def start_program(args: Sequence[str], **options: Any) -> subprocess.Popen[bytes
     return process
 
 
-def _next_descriptor() -> int:
-    descriptor = os.open("/", O_PATH | os.O_CLOEXEC)
-    os.close(descriptor)
-    return descriptor
+def _is_free(descriptor: int) -> bool:
+    try:
+        os.get_inheritable(descriptor)  # unlike fstat, this never waits for a disk
+    except OSError:
+        return True
+    return False
 
 
 def shared_opener(mode: int) -> Callable[[str, int], int]:
