@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 from prometheus_client import Counter, Gauge
 
-from rostra.common.model.catalog import Check, CheckDefinition
+from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import acting_for
@@ -48,6 +48,8 @@ class _ActiveCheck(Struct):
     task: asyncio.Task[None] | None = None
     token: str = ""
     """The secret with which an alias reads its target."""
+    reported: HealthStatus | None = None
+    """The status that an alias has reported, while it waits for a change of its target."""
 
 
 class CheckRuns:
@@ -92,7 +94,8 @@ class CheckRuns:
         """Starts, replaces or (``check`` is None) stops a check. If its definition is unchanged, a current run continues."""
         entry = self._checks.get(check_id)
         if entry is not None:
-            if check is not None and check.definition == entry.definition:
+            # An alias that was removed and added in one step has lost its status.
+            if check is not None and check.definition == entry.definition and entry.reported in (None, check.status):
                 self.follow_tokens((check_id,))
                 return
             del self._checks[check_id]
@@ -191,9 +194,11 @@ class CheckRuns:
                 with acting_for(entry.token):
                     outcome = _outcome_of(target, await self._reader.read(topics, Consistency.STALE))
                     if self._checks.get(check_id) is entry:
+                        entry.reported = outcome.status
                         self._followed(check_id, outcome)
                     await self._reader.wait(topics, partial(_has_changed, target, outcome), timeout_s=WATCH_S)
             except PermissionDenied as error:
+                entry.reported = None
                 advice = "Register the check again with a token that may read it."
                 self._followed(check_id, critical(f"Node {target.alias_node} could not be read: {error}. {advice}"))
                 await asyncio.sleep(RETRY_S)

@@ -84,3 +84,11 @@ async def test_an_alias_uses_the_token_of_a_new_registration(life, again):
     assert await status(life) == "critical"
     await life.driver.change(again)
     assert await status(life) == "passing"
+
+
+async def test_an_alias_keeps_following_its_target_when_a_reload_changes_the_id_of_its_service(life):
+    life.target.shown[""] = [DB]
+    await life.driver.change(lambda state, now: state.define(Definitions([(WEB, [REMOTE])]), now))
+    assert await status(life) == "passing"
+    await life.driver.change(lambda state, now: state.define(Definitions([(Service("web-2", "web"), [REMOTE])]), now))
+    assert await status(life) == "passing"
