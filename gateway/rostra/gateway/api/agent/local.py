@@ -185,7 +185,7 @@ class LocalEndpoints(Subject):
         """The HTTP status 200, 429 or 503 shows the health. With ``format=text`` or ``Accept: text/plain`` the body is one word."""
         if not request.tail:
             raise HttpError(400, "Bad request: Missing serviceID")
-        found = await self._health(await self._backends.agent.list_services(service_id=request.tail))
+        found = await self._health(service_id=request.tail)
         if not found:
             return self._health_answer(request, HealthRecord("critical", None, None), 404, f"ServiceId {request.tail} not found")
         status = found[0].aggregated_status
@@ -195,18 +195,22 @@ class LocalEndpoints(Subject):
         """The services with this name. The HTTP status is that of the worst."""
         if not request.tail:
             raise HttpError(400, "Bad request: Missing service Name")
-        found = await self._health(await self._backends.agent.list_services(name=request.tail))
+        found = await self._health(name=request.tail)
         if not found:
             return self._health_answer(request, [], 404, f"ServiceName {request.tail} Not Found")
         worst = max((health.aggregated_status for health in found), key=list(HEALTH_CODES).index)
         return self._health_answer(request, found, HEALTH_CODES[worst], worst)
 
-    async def _health(self, services: Sequence[Service]) -> list[HealthRecord]:
+    async def _health(self, *, service_id: str = "", name: str = "") -> list[HealthRecord]:
         """The services, each with its own checks and those of the node."""
+        services = await self._backends.agent.list_services(service_id=service_id, name=name)
         checks = await self._backends.agent.list_checks(concerning=[service.id for service in services]) if services else ()
         by_service: dict[str, list[Check]] = {}
         for check in checks:
             by_service.setdefault(check.service_id, []).append(check)
+        if any(service.id not in by_service for service in services):  # it may have been deregistered between the two reads
+            remaining = {service.id for service in await self._backends.agent.list_services(service_id=service_id, name=name)}
+            services = [service for service in services if service.id in remaining]
         found = []
         for service in services:
             concerned = sorted(by_service.get(service.id, []) + by_service.get("", []), key=lambda check: check.check_id)

@@ -401,3 +401,16 @@ async def test_a_check_whose_id_only_starts_like_node_maintenance_is_an_ordinary
 async def test_a_line_break_in_an_unknown_service_adds_no_header(world: World, by: str) -> None:
     answer = await world.get(f"/v1/agent/health/service/{by}/x%0d%0aExtra:1")
     assert (answer.status, answer.headers["x-consul-reason"].split(" ")[1]) == (404, "x??Extra:1")
+
+
+@pytest.mark.parametrize("by", ["id", "name"])
+async def test_a_service_that_is_deregistered_during_the_read_is_not_passing(
+    world: World, by: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def list_checks(**_: object) -> list[Check]:
+        await world.agent.deregister_service("web")
+        return []
+
+    world.agent.services["web"] = Service("web", "web")
+    monkeypatch.setattr(world.agent, "list_checks", list_checks)
+    assert (await world.get(f"/v1/agent/health/service/{by}/web")).status == 404
