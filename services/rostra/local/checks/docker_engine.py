@@ -34,7 +34,7 @@ class DockerEngine:
         self._host = environment.get("DOCKER_HOST") or DEFAULT_HOST
         self._has_tls = bool(environment.get("DOCKER_TLS_VERIFY"))
         self._certificates = Path(environment.get("DOCKER_CERT_PATH") or "~/.docker")
-        self._dialer = dialer
+        self._dialer = msgspec.structs.replace(dialer, own=None)  # the engine has its own certificates
         self._tls: Tls | None = None
 
     async def call(self, method: str, path: str, body: object = None) -> tuple[int, dict[str, Any]]:

@@ -13,6 +13,7 @@ import ssl
 import struct
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import psutil
@@ -359,3 +360,17 @@ async def test_a_script_that_hangs_in_a_container_is_not_started_again(engine: E
     engine.asked = 1
     assert ((await second).status, len(engine.commands)) == (CRITICAL, 1)
     assert (await check.run()).status is PASSING
+
+
+async def test_the_tls_settings_of_the_agent_do_not_apply_to_the_engine(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, certificate: tuple[Path, Path], server_tls: ssl.SSLContext
+) -> None:
+    own: Any = SimpleNamespace(server_name="server.dc1.consul", context=lambda **_: ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    for name, source in (("ca.pem", 0), ("cert.pem", 0), ("key.pem", 1)):
+        (tmp_path / name).write_bytes(certificate[source].read_bytes())
+    async with serving(Engine().handle, ssl=server_tls) as port:
+        monkeypatch.setenv("DOCKER_HOST", f"tcp://127.0.0.1:{port}")
+        monkeypatch.setenv("DOCKER_TLS_VERIFY", "1")
+        monkeypatch.setenv("DOCKER_CERT_PATH", str(tmp_path))
+        check = DockerCheck(CheckDefinition(docker_container_id="0", args=("a", "b c")), Dialer(own), 4096)
+        assert await check.run() == Outcome(PASSING, "out\nerr\n")
