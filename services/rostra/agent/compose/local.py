@@ -136,6 +136,8 @@ def _build_sources(process: ProcessContext, views: Views, reader: Reader) -> Ite
         state = ExternalState(discovery.check_update_interval_s, discovery.check_output_max_size)
         state.discard_output = discovery.discard_check_output
         process.reloader.register(lambda new: new.discovery.discard_check_output, apply=partial(setattr, state, "discard_output"))
-        runner = RunnerSettings(node=identity.name, group=external.group, allow=external.allow, token=token_or_default(external.token))
+        runner = RunnerSettings(
+            node=identity.name, group=external.group, allow=external.allow, token=token_or_default(external.token), own_token=external.token
+        )
         limited = LimitedReader(hub, hub.callers, TOKEN.get)  # its token applies even if this agent has no acl block
         yield ExternalDriver(runner, state, limited, hub, ConsoleClient(views.servers), process.rng)

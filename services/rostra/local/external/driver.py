@@ -56,6 +56,8 @@ class RunnerSettings(Struct, frozen=True):
     group: str
     allow: Sequence[str]
     token: Callable[[], str]
+    own_token: str = ""
+    """``external_checks.token``. If it is empty, the agent's current token registers the runner's service."""
 
 
 class ExternalDriver:
@@ -96,7 +98,7 @@ class ExternalDriver:
 
     @property
     def token(self) -> str:
-        return self._settings.token()
+        return self._settings.own_token
 
     async def run(self, receiver: Receiver) -> None:
         """Runs until it is cancelled."""
@@ -118,7 +120,7 @@ class ExternalDriver:
         seen: object = None
         while True:
             try:
-                with acting_for(self.token):
+                with acting_for(self._settings.token()):
                     reading = await self._reader.wait(topics, partial(_differs, seen), timeout_s=WATCH_S)
                     seen = _version(reading)
                     await take(reading)
@@ -159,7 +161,7 @@ class ExternalDriver:
     async def _confirm_share(self) -> None:
         """Returns when the checks are those of a list of runners that the leader has just confirmed."""
         while True:
-            with acting_for(self.token):
+            with acting_for(self._settings.token()):
                 share = self._share_by((await self._reader.read((RUNNERS,), Consistency.DEFAULT)).views[0])
             if (share.groups, share.gossip_index) == (self._share.groups, self._share.gossip_index):
                 return

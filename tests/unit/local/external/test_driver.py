@@ -227,3 +227,10 @@ async def test_a_change_of_one_node_assigns_only_that_node() -> None:
                 await asyncio.sleep(5)
                 assert bool(state.checks) == (entry is db)
         assert has.call_count == 1
+
+
+@pytest.mark.parametrize("own", ["", "of-runner"])
+def test_the_service_of_a_runner_is_not_bound_to_a_token_of_the_agent(own: str) -> None:
+    servers: Any = Servers()
+    settings = RunnerSettings("runner", "", [], lambda: own or "of-agent", own_token=own)
+    assert ExternalDriver(settings, ExternalState(300.0, 4096), servers, servers, servers, random.Random(1)).token == own
