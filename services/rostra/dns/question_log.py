@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from dnslib import QTYPE, RCODE, DNSError, DNSRecord
+from dnslib import QTYPE, RCODE, DNSBuffer, DNSError, DNSHeader, DNSQuestion
 
 from rostra.dns.core.wire import Transport
 
@@ -18,17 +18,18 @@ def is_enabled() -> bool:
 
 def log_answer(response: bytes, transport: Transport, client: str) -> None:
     """Logs a response that is about to be sent. The question is read from the response, which repeats it (RFC 1035 section 4.1.2) unless
-    the message had no valid question."""
+    the message had no valid question. The records are not parsed, because those of a recursor can contain any bytes."""
+    buffer = DNSBuffer(response)
     try:
-        said = DNSRecord.parse(response)
+        header = DNSHeader.parse(buffer)
+        question = DNSQuestion.parse(buffer) if header.q else None
     except DNSError:
         return
-    question = said.questions[0] if said.questions else None
     about = {
         "question": "" if question is None else str(question.qname),
         "type": "" if question is None else QTYPE.get(question.qtype),
-        "rcode": RCODE.get(said.header.rcode),
-        "answers": len(said.rr),
+        "rcode": RCODE.get(header.rcode),
+        "answers": header.a,
         "from": client,
         "network": transport.value,
     }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import socket
 import subprocess
@@ -187,3 +188,13 @@ async def test_a_unix_client_with_a_path_of_its_own_is_local(start, tmp_path):
         assert (await read_frame(reader)).answer
         writer.close()
         await writer.wait_closed()
+
+
+async def test_a_record_with_binary_data_is_forwarded_and_logged_at_level_debug(start: Start, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.DEBUG, "rostra.dns")
+    async with resolver() as upstream:
+        upstream.records = [dns.rrset.from_text("example.org.", 60, "IN", "CAA", r'0 issue "\200"')]
+        running = await start(Catalog(), recursors=(upstream.address,))
+        assert (await ask(running, "example.org", "CAA")).answer == upstream.records
+    (line,) = [record for record in caplog.records if record.message == "question answered"]
+    assert (line.question, line.type, line.answers) == ("example.org.", "CAA", 1)
