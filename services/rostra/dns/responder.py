@@ -211,6 +211,7 @@ class Responder:
     async def _finish(self, outcome: Outcome, message: bytes, transport: Transport, client: str, here: dict[Topic, View]) -> bytes | None:
         """Gets what the answer needs until there is a response. ``here`` has the views that were read for it so far."""
         found: dict[str, FoundQuery | None] = {}
+        seed = self.core.new_seed()
         for _ in range(MAX_ROUNDS):
             match outcome:
                 case MissingQuery():
@@ -218,14 +219,14 @@ class Responder:
                         found[outcome.query] = await self._run(outcome.query, _origin(message, client))
                     except RostraError as error:
                         return self._fail(message, transport, _reason(error), client)
-                    outcome = self._respond(message, transport, self._with(here), client, found=found)
+                    outcome = self._respond(message, transport, self._with(here), client, found=found, seed=seed)
                 case MissingView():
                     try:
                         here.update(await self._fetch(outcome))
                     except RostraError as error:
                         outcome = self._read_failed(outcome, error, message, transport, client)
                     else:
-                        outcome = self._respond(message, transport, self._with(here), client, found=found)
+                        outcome = self._respond(message, transport, self._with(here), client, found=found, seed=seed)
                 case OtherDatacenter():
                     return await self._forward(outcome.datacenter, message, transport, client)
                 case RemoteTargets():
@@ -258,11 +259,12 @@ class Responder:
         """Answers for a target from this responder's views. Raises ``RostraError``."""
         here: dict[Topic, View] = {}
         found: dict[str, FoundQuery | None] = {}
+        seed = self.core.new_seed()
         for _ in range(MAX_ROUNDS):
             self.freshness.update()
             get_view = self._with(here) if self.freshness.answers_at_once else here.get
             try:
-                return self.core.resolve(target, get_view, found, cut_off=self.freshness.cut_off and not found)
+                return self.core.resolve(target, get_view, found, cut_off=self.freshness.cut_off and not found, seed=seed)
             except MissingQuery as missing:
                 found[missing.query] = await self._run(missing.query, client)
             except MissingView as missing:
@@ -318,12 +320,22 @@ class Responder:
         alone: bool = True,
         found: FoundQueries = NO_QUERIES,
         after: MissingView | None = None,
+        seed: float = 0.0,
     ) -> Outcome:
         try:
             # What a query found does not depend on the contact of the views.
             recursion, cut_off = self._recursion.serves(client), self.freshness.cut_off and not found
             outcome = self.core.respond(
-                message, transport, get_view, recursion=recursion, cut_off=cut_off, epoch=epoch, alone=alone, found=found, after=after
+                message,
+                transport,
+                get_view,
+                recursion=recursion,
+                cut_off=cut_off,
+                epoch=epoch,
+                alone=alone,
+                found=found,
+                after=after,
+                seed=seed,
             )
         except Exception:
             return self._answer_failure(message, transport, client)

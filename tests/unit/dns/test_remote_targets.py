@@ -69,3 +69,19 @@ async def test_an_alias_follows_the_state_of_the_other_datacenter(ask, others):
     for address in ("10.0.0.3", "10.0.0.4"):
         others["far"] = catalog_of({"db": address})
         assert await ask("moved.service") == ("NOERROR", address)
+
+
+@pytest.mark.parametrize("name", ["web.service.far.consul", "moved.service.consul"])
+async def test_only_the_chosen_one_of_many_aliases_is_read(name):
+    here, far = catalog_of({"moved": "web.service.far.consul"}), Catalog()
+    far.add(*(make_instance(far.node(f"n{number}"), "web", address=f"n{number}.node.far.consul") for number in range(50)))
+    datacenters = SimpleNamespace(knows="far".__eq__, reach=lambda _: far)
+    query, chosen = dns.message.make_query(name, "A").to_wire(), set()
+    async with running(here, DnsSettings(addresses=(HOST,), port=0, allow_stale=False), datacenters=datacenters) as agent:
+        for _ in range(8):
+            far.reads.clear()
+            response = dns.message.from_wire(await agent.role._responder.answer(query, Transport.TCP, HOST))
+            assert len(far.reads) == 2, "the service, and one node"
+            assert lines(response.answer)[-1].endswith(" A 10.0.0.1")
+            chosen.add(response.answer[-1].name)
+    assert len(chosen) > 1

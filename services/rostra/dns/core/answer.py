@@ -104,3 +104,5 @@ class Question(Struct, frozen=True):
     """What the prepared queries found that this question needs."""
     home: str
     """The agent's own datacenter, in lower case. The views are those of ``settings.datacenter``."""
+    seed: float = 0.0
+    """Unless 0, it decides among aliases. A query that waits for the records of a target must choose the same target again."""

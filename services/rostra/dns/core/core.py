@@ -177,6 +177,7 @@ class Core:
         alone: bool = True,
         found: FoundQueries = NO_QUERIES,
         after: MissingView | None = None,
+        seed: float = 0.0,
     ) -> Outcome:
         """Returns the response to ``message``, or what has to happen first. ``found`` is what prepared queries found for this message.
 
@@ -208,7 +209,7 @@ class Core:
             return OtherDatacenter(datacenter)
         views = ViewReader(get_view, finds_addresses=form is None and self.finds_addresses())
         question = Question(
-            request.labels, request.qtype, zone, form, settings, self.zones, self._source, views, self._distance, found, self._home
+            request.labels, request.qtype, zone, form, settings, self.zones, self._source, views, self._distance, found, self._home, seed
         )
         try:
             answer = refusal(request, settings) or answer_question(question)
@@ -231,11 +232,11 @@ class Core:
             self._cache.put(key, _CachedAnswer(tuple(views.dependencies), response[2:], compose, epoch))
         return response
 
-    def resolve(self, target: Target, get_view: GetView, found: FoundQueries, *, cut_off: bool) -> Answer:
+    def resolve(self, target: Target, get_view: GetView, found: FoundQueries, *, cut_off: bool, seed: float = 0.0) -> Answer:
         """Answers for a target that another core has left open. Raises ``MissingView`` or ``MissingQuery``."""
         views = ViewReader(get_view)
         blank = Question(
-            (), target.qtype, self.zones[0], None, self.settings, self.zones, self._source, views, self._distance, found, self._home
+            (), target.qtype, self.zones[0], None, self.settings, self.zones, self._source, views, self._distance, found, self._home, seed
         )
         answer = answer_target(blank, target)
         return replace(answer, error=_stale(answer)) if cut_off else answer
@@ -245,6 +246,10 @@ class Core:
         if answer.outside is not None and recursion and request.recursion_desired:
             return OutsideName(request, answer.outside, answer, allowed_size(request, transport, self.settings))
         return self._fit(request, answer, transport, recursion)
+
+    def new_seed(self) -> float:
+        """Returns a ``Question.seed`` for all attempts to answer one query."""
+        return self._source.random()
 
     def forget_unused(self) -> None:
         """Drops the cached answers that were not used since the last call."""

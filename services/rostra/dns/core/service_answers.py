@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias
 
@@ -138,6 +139,7 @@ def _alias(question: Question, hosts: Sequence[InstanceRecords], ttl_s: float) -
         nearest_s = min(distance(instance.node) for instance in hosts)
         hosts = [instance for instance in hosts if distance(instance.node) == nearest_s]
     weights = [instance.weight for instance in hosts]
-    (chosen,) = question.source.choices(hosts, weights if any(weights) else None)
+    source = random.Random(f"{question.seed} {question.labels}") if question.seed and len(hosts) > 1 else question.source
+    (chosen,) = source.choices(hosts, weights if any(weights) else None)
     answer = alias_to(chosen.addresses, ttl_s)
     return answer if len(hosts) == 1 else replace(answer, is_cacheable=False)
