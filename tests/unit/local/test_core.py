@@ -539,3 +539,11 @@ def test_whatever_is_refused_changes_nothing_and_a_copy_is_a_copy(operations: li
         if refused:
             assert look(local) == before
         assert look(rehearsal) == look(local)
+
+
+def test_the_output_of_an_expired_check_does_not_grow_with_each_registration() -> None:
+    local = state()
+    for now in (0.0, 20.0):
+        local.register_service(WEB, [ttl(seconds=10.0)], now=now)
+        local.tick(now + 10.0)
+        assert local.checks()["service:web"].output == "TTL expired"

@@ -95,6 +95,8 @@ def truncated_output(output: str, limit: int) -> str:
 
 
 def expired_output(last: str) -> str:
+    if last.startswith("TTL expired"):  # a registration starts the TTL again, and keeps the output
+        return last
     return f"TTL expired (last output before timeout follows): {last}" if last else "TTL expired"
 
 
