@@ -69,6 +69,9 @@ class SessionExpiry:
         """Starts the time to live of a session again. Returns the session and the seconds until it ends. Raises ``NotFound``, or
         ``NotLeader``. The lease of the leader shows that no other server ends the session meanwhile."""
         await self._be_fresh()
+        return self._renew_now(session_id)
+
+    def _renew_now(self, session_id: str) -> tuple[Session, float | None]:
         self.serving_term()
         session = self._driver.state.store.sessions.get(session_id.lower())
         if session is None:
@@ -95,10 +98,11 @@ class SessionExpiry:
 
     async def renew_all(self, session_ids: Iterable[str]) -> set[str]:
         """Renews many sessions as ``renew`` does. Returns the IDs of those that have ended."""
+        await self._be_fresh()
         ended: set[str] = set()
         for session_id in session_ids:
             try:
-                await self.renew(session_id)
+                self._renew_now(session_id)
             except NotFound:
                 ended.add(session_id)
         return ended

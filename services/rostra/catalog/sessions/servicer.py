@@ -97,8 +97,10 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
     async def RenewSessions(self, request: sessions_pb2.RenewSessionsRequest, context: Any) -> sessions_pb2.RenewSessionsResponse:
         if len(request.ids) > MAX_RENEWED:
             raise BadRequest(f"a request renews at most {MAX_RENEWED} sessions", field="ids")
-        for session_id in request.ids:
-            await self._writes.check(DestroySession(session_id), request.header)
+        if self._access.is_on:
+            caller = await self._reads.caller(request.header)
+            for session_id in request.ids:
+                check_command(DestroySession(session_id), caller, self._state.store)
 
         def there(channel: aio.Channel) -> Any:
             return SessionClient(channel).renew_all(request.ids, RENEW_S)

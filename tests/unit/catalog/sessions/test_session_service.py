@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,14 +14,16 @@ from rostra.catalog.sessions import servicer
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.sessions import Session
+from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.status import error_from_rpc
-from rostra.errors import BadRequest, Busy, Conflict, NotFound, NotReady, RostraError
+from rostra.errors import BadRequest, Busy, Conflict, NotFound, NotReady, PermissionDenied, RostraError
 from rostra.v1 import common_pb2, sessions_pb2
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 from tests.support.virtual_time import skip, stopped_clock
 
-from ..conftest import World
+from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
+from ..guarded import MANAGEMENT, SESSION, settings, start
 from ..helpers import alive, check, member, registration
 
 TTL = "10s"
@@ -99,6 +102,20 @@ async def test_a_time_to_live_outside_the_limits_is_refused(ready: World, ttl: s
     with pytest.raises(BadRequest, match=text):
         await ready.sessions.create(session(ttl=ttl))
     assert await ids(ready) == []
+
+
+async def test_the_sessions_of_one_renewal_share_their_read_rounds(tmp_path: Path) -> None:
+    world = await start(settings(tmp_path))
+    ended = {f"00000000-0000-4000-8000-{number:012}" for number in range(50)}
+    try:
+        before = len(world.consensus.rounds)
+        with acting_for(MANAGEMENT):
+            assert await world.sessions.renew_all([*ended, SESSION]) == ended
+        assert 0 < len(world.consensus.rounds) - before < len(ended)
+        with pytest.raises(PermissionDenied):
+            await world.sessions.renew_all([*ended, SESSION])
+    finally:
+        await stop(world.task)
 
 
 async def test_a_renewal_tells_when_the_session_ends(ready: World) -> None:
