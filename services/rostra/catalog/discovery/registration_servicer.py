@@ -14,7 +14,6 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog.discovery.programs import DEFAULT_GRACE_S, is_unchanged, program_registration, program_session, report_interval_s
-from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.write_service import ClientWrites
 from rostra.catalog.store.store import fold
@@ -38,7 +37,7 @@ class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
 
     def __init__(self, parts: CatalogParts, renew: Renew) -> None:
         self._datacenters = parts.datacenters
-        self._driver = parts.driver
+        self._parts = parts
         self._writes = ClientWrites(parts)
         self._renew = renew
 
@@ -56,7 +55,7 @@ class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
             return
         if not request.HasField("registration"):
             raise BadRequest("the first message must have the registration", field="registration")
-        program = _Program(self._driver, self._writes, self._renew, request.grace_ms / 1000 or DEFAULT_GRACE_S)
+        program = _Program(self._parts, self._writes, self._renew, request.grace_ms / 1000 or DEFAULT_GRACE_S)
         while request is not None:
             if request.HasField("registration"):
                 program.change(registration_from_proto(request.registration))
@@ -69,8 +68,9 @@ class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
 class _Program:
     """The program at the other end of a stream."""
 
-    def __init__(self, driver: CatalogDriver, writes: ClientWrites, renew: Renew, grace_s: float) -> None:
-        self._driver = driver
+    def __init__(self, parts: CatalogParts, writes: ClientWrites, renew: Renew, grace_s: float) -> None:
+        self._audit = parts.audit
+        self._driver = parts.driver
         self._writes = writes
         self._renew = renew
         self._grace_s = grace_s
@@ -90,7 +90,8 @@ class _Program:
         it. Raises ``NotFound`` if the session has just ended: the program must connect again."""
         registration, session = self._records
         begin = CommandGroup((registration, CreateSession(session)))
-        await self._writes.check(begin, _HEADER)
+        with self._audit.record_denial(begin):
+            await self._writes.check(begin, _HEADER)
         if fold(session.id) not in self._driver.state.store.sessions:
             try:
                 self._index = await self._writes.write(begin, _HEADER)

@@ -155,7 +155,8 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         transaction, header = self._transaction(request.transaction), request.header
         only_reads = is_read_only(transaction)
         consistency = consistency_from_proto(request.consistency)
-        caller = await self._reads.caller(header, consistency if only_reads else Consistency.DEFAULT)
+        with self._audit.record_denial(transaction, header.request_id):
+            caller = await self._reads.caller(header, consistency if only_reads else Consistency.DEFAULT)
         if (refusal := self._refusal("Transact", transaction, caller, header)) is not None:
             return keys_pb2.TransactResponse(result=refusal)
         may_hide, transaction = may_hide_results(caller, transaction), without_clues(transaction, caller)

@@ -7,7 +7,8 @@ the write, perhaps through another server. Then both attempts have a line, with 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from types import TracebackType
 from typing import Final
 
@@ -17,7 +18,7 @@ from rostra.common.access.caller import Caller
 from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.common.model.changes import Command
 from rostra.common.rpc.caller import TOKEN, client_addresses
-from rostra.errors import Busy, RostraError, Unavailable, UnknownOutcome
+from rostra.errors import Busy, PermissionDenied, RostraError, Unavailable, UnknownOutcome
 
 Tell = Callable[[CommandOutcome], None]
 
@@ -48,6 +49,15 @@ class AuditLog:
             recording.outcome = CommandOutcome(await writes.write(command))
         """
         return TaskRecording(self, write, request_id) if self.is_on else Recording()
+
+    @contextmanager
+    def record_denial(self, write: Command | Change, request_id: bytes = b"") -> Iterator[None]:
+        """Records the write only if the block raises ``PermissionDenied``. Use it for a check that comes before ``record``."""
+        try:
+            yield
+        except PermissionDenied:
+            with self.record(write, request_id):
+                raise
 
     def end(self, write: Command | Change, request_id: bytes, writer: Writer, began_ns: int, outcome: CommandOutcome) -> None:
         """Adds the line of a write, unless it only reads."""

@@ -143,7 +143,8 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         if not first.key:
             raise BadRequest("Missing key name", field="key")
         lock = KeyOperation(KeyVerb.LOCK, first.key)
-        await self._writes.check(lock, first.header)
+        with self._audit.record_denial(lock, first.header.request_id):
+            await self._writes.check(lock, first.header)
         write = partial(self._write_for_candidate, client_author((await self._access.caller()).accessor_id))
         creation = asyncio.ensure_future(self._create(self._session_for(first), first.header))
         try:
@@ -218,7 +219,8 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         if not session.node:
             session = replace(session, node=self._node, node_checks=tuple(dict.fromkeys((SERF_HEALTH, *session.node_checks))))
         if self._awaits_member(session):
-            await self._writes.check(CreateSession(session), header)
+            with self._audit.record_denial(CreateSession(session), header.request_id):
+                await self._writes.check(CreateSession(session), header)
             await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
             with suppress(TimeoutError):  # the write then names what is missing
                 async with asyncio.timeout(NEW_MEMBER_S):

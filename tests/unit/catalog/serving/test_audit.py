@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from grpc import aio
 
 from rostra.catalog.core.request_ids import shown_id
 from rostra.catalog.core.results import CommandOutcome
@@ -35,6 +36,10 @@ from rostra.common.role_clients.catalog_stream import NumberedWrite, prepare_wri
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, UnknownOutcome
+from rostra.v1 import keys_pb2, registration_pb2, sessions_pb2
+from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
+from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
+from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 from tests.support.waiting import until
 
 from ..conftest import World, stop
@@ -168,6 +173,41 @@ async def test_a_refused_acl_write_is_recorded_also_for_an_unknown_token(world: 
     await world.until(lambda: any(line["auth"]["accessor_id"] == ID for line in recorded(world)))
     lines = [(line["auth"]["accessor_id"], line["response"]["outcome"]) for line in recorded(world)]
     assert lines == [("unknown", "refused"), (ID, "refused")]
+
+
+async def transact(world: World, verb: str = "KEY_VERB_SET") -> None:
+    request = keys_pb2.TransactRequest(transaction={"operations": [{"key": {"verb": verb, "key": b"other"}}]})
+    await KeyValueServiceStub(world.channel).Transact(request)
+
+
+async def register_program(world: World) -> None:
+    call = RegistrationServiceStub(world.channel).RegisterProgram()
+    program = {"node": {"id": ID, "name": "p", "address": "10.0.0.7"}, "service": {"name": "web"}}
+    await call.write(registration_pb2.RegisterProgramRequest(registration=program))
+    await call.read()
+
+
+async def elect(world: World) -> None:
+    call = SessionServiceStub(world.channel).Elect()
+    await call.write(sessions_pb2.ElectRequest(key=b"other"))
+    await call.read()
+
+
+async def create_session_on_new_member(world: World) -> None:
+    await SessionServiceStub(world.channel).CreateSession(sessions_pb2.CreateSessionRequest(session={"name": "s"}))
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("write", [transact, register_program, elect, create_session_on_new_member])
+async def test_a_write_that_is_denied_early_is_recorded_once(world: World, write: Any) -> None:
+    for secret in ("no such token", SECRET):
+        for call in (write, partial(transact, verb="KEY_VERB_GET")):
+            with acting_for(secret), contextlib.suppress(aio.AioRpcError):
+                await call(world)
+    await written(world, (SET, SECRET))
+    await world.until(lambda: any(line["response"]["outcome"] == "applied" for line in recorded(world)))
+    lines = [(line["auth"]["accessor_id"], line["response"]["outcome"]) for line in recorded(world)]
+    assert lines == [("unknown", "refused"), (ID, "refused"), (ID, "applied")]
 
 
 # --- the file ---
