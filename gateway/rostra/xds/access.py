@@ -21,8 +21,6 @@ class Access:
 
     def reader_for(self, token: str) -> Reader:
         """The views as the token may see them."""
-        if not token and not self._callers.is_on:
-            return self._reader
         return LimitedReader(self._reader, self._callers, lambda: token or self._for_dns())
 
     def refusal(self, token: str, service: str) -> str:

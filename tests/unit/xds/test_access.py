@@ -8,6 +8,8 @@ from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.views.callers import EVERYBODY, Rights
 from rostra.xds.access import Access
 
 
@@ -30,3 +32,12 @@ def test_a_token_that_can_read_one_spelling_gets_the_empty_list(name: str) -> No
 )
 def test_other_tokens_get_an_error(levels: dict[str, Level]) -> None:
     assert "service:read" in refusal(levels)
+
+
+def test_a_name_in_use_gets_the_dns_token_when_the_servers_enable_access_control() -> None:
+    topics, rights = (Topic(TopicKind.SERVICE, "web"),), {"dns": EVERYBODY}
+    callers = SimpleNamespace(is_on=False, rights_now=rights.get)
+    reader = Access(SimpleNamespace(peek=tuple), callers, lambda: "dns").reader_for("")
+    assert reader.peek(topics) == topics
+    callers.is_on, rights["dns"] = True, Rights(EVERYBODY.caller, {TopicKind.SERVICE: "of dns"})
+    assert [topic.visible_set for topic in reader.peek(topics)] == ["of dns"]
