@@ -28,7 +28,7 @@ from rostra.views.subscriptions.subscription import EVERYTHING
 T = TypeVar("T")
 
 MAX_TOKENS: Final = 1024
-"""Most tokens that are remembered while access control is off. The oldest one is forgotten first."""
+"""Most tokens that are remembered while access control is off, unless requests wait with them. The oldest one is forgotten first."""
 ASK_S: Final = 1.0
 """How long a look-up waits once a server has been missing for the hold time. Then ``down_policy`` decides."""
 TOO_OLD: Final = "Permission denied: the server is of a version without access control"
@@ -78,6 +78,10 @@ class Rights:
         """Calls ``listener`` once, when the rights change. Returns a function that removes it."""
         self._listeners.add(listener)
         return lambda: self._listeners.discard(listener)
+
+    @property
+    def has_listeners(self) -> bool:
+        return bool(self._listeners)
 
     def end(self) -> None:
         """Called when the rights change."""
@@ -230,10 +234,19 @@ class Callers:
 
     def _unchecked(self, secret: str) -> Rights:
         if secret not in self._known:
-            if len(self._known) >= MAX_TOKENS:
-                self._forget(next(iter(self._known)))
+            for _ in range(2):  # more than are added, so that the table shrinks again
+                if len(self._known) >= MAX_TOKENS:
+                    self._forget_oldest()
             self._known[secret] = UncheckedRights(secret)
         return self._known[secret]
+
+    def _forget_oldest(self) -> None:
+        """Moves the token to the end instead if a read waits with it. That read would restart and displace the next one, endlessly."""
+        secret = next(iter(self._known))
+        if self._known[secret].has_listeners:
+            self._known[secret] = self._known.pop(secret)
+        else:
+            self._forget(secret)
 
     def lost(self) -> None:
         """Called when this process has lost its server."""

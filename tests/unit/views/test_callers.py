@@ -88,6 +88,19 @@ async def test_without_access_control_the_number_of_remembered_tokens_is_bounded
     assert [rights.is_current for rights in found] == [False] + [True] * MAX_TOKENS
 
 
+async def test_without_access_control_waiting_reads_do_not_displace_each_others_tokens(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.views.callers.MAX_TOKENS", 4)
+    callers = Callers(catalog_of({}), "dc1")
+    ended: list[str] = []
+    for number in range(10):
+        (await callers.rights(f"waiting {number}")).listen(lambda: ended.append("ended"))
+    others = [await callers.rights(f"other {number}") for number in range(200)]
+    assert not ended
+    assert sum(rights.is_current for rights in others) <= 20
+    callers.switch(is_on=True)
+    assert len(ended) == 10
+
+
 async def test_a_token_ends_when_it_expires() -> None:
     now = [DAY_NS]
     catalog = catalog_of({"short": grants("1", expiration_ns=DAY_NS + 10_000_000)})
