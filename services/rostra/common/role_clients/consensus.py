@@ -276,7 +276,9 @@ def configuration_to_proto(configuration: Configuration) -> consensus_pb2.GetCon
     return consensus_pb2.GetConfigurationResponse(
         index=configuration.index,
         configuration=raft_pb2.Configuration(
-            cluster_id=configuration.cluster_id, members=[_member_to_proto(member) for member in configuration.members]
+            cluster_id=configuration.cluster_id,
+            members=[_member_to_proto(member) for member in configuration.members],
+            level=configuration.level,
         ),
         leader=raft_pb2.PeerId(node_id=configuration.leader_id),
         progress=[
