@@ -25,7 +25,7 @@ from rostra.common.model.nearness import distances_from
 from rostra.common.model.selections import ListedTopic
 from rostra.common.role_clients import catalog
 from rostra.common.role_clients.topic_lists import TopicListClient
-from rostra.errors import Busy, NoPath, RostraError, Unavailable, Unsupported
+from rostra.errors import Busy, NoPath, NotReady, RostraError, Unavailable, Unsupported
 from rostra.gateway import metrics
 from rostra.gateway.http.answer import FILTERED, Answer, Header, StreamedAnswer, encode, error_answer, filtered_if, json_answer
 from rostra.gateway.http.compression import GZIP, LARGE_BYTES, MIN_BYTES, compress, compressed, is_worth_it
@@ -369,7 +369,7 @@ class Reads:
             return not is_quick(read, reading.views) or results.refresh(reading.views).is_due(index)
 
         until = asyncio.get_running_loop().time() + self.wait_s(read)
-        with self.query_slots:
+        with self.query_slots, suppress(NotReady):  # the hub may have released the node list, which resolves a node ID
             while (left_s := until - asyncio.get_running_loop().time()) > 0:
                 reading = await self.reader.wait(read.topics, may_be_due, timeout_s=left_s)
                 await self.slices.refreshed(read, reading.views)

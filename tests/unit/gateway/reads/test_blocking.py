@@ -10,6 +10,7 @@ import weakref
 import pytest
 
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.errors import NotReady
 from rostra.gateway.server.protocol import HttpProtocol
 from tests.support.virtual_time import pending_for
 from tests.support.waiting import until
@@ -191,3 +192,13 @@ async def test_who_waits_and_goes_leaves_nothing_for_the_garbage_collector(
             assert [task for task in tasks if task.done()] == []
     finally:
         gc.enable()
+
+
+async def test_it_reads_again_if_a_view_is_missing_at_its_timeout(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def wait(*_: object, timeout_s: float) -> None:
+        raise NotReady("no catalog has answered yet")
+
+    index = world.hub.register("n1")
+    monkeypatch.setattr(world.hub, "wait", wait)
+    answer = await world.get(f"/v1/catalog/nodes?index={index}&near=n1")  # with "near", a query is not parked
+    assert (answer.status, answer.index) == (200, index)
