@@ -57,7 +57,7 @@ from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.vitals import Vitals
 from rostra.agent.wiring import Wiring
-from rostra.agent.workers import end_with_parent
+from rostra.agent.workers import WORKER_VARIABLE, end_with_parent
 from rostra.common.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.name_lookup import use_name_lookup
@@ -260,7 +260,8 @@ class _Agent:
             remote.follow(built.control.node.own, context.tokens, views.discovered if views else None, engine)
             parts.append(remote)
         certificates, etcd = self._certificates, consensus.etcd_files if consensus else None
-        if certificates.all or (etcd and etcd.lifetimes):
+        # A DNS worker has its parent's certificates, and does not know which of them are renewed automatically.
+        if WORKER_VARIABLE not in os.environ and (certificates.all or (etcd and etcd.lifetimes)):
             gossip = context.gossip() if context.wiring.reaches("gossip") else None
             parts.append(ExpiryWatch(lambda: [*certificates.lifetimes, *(etcd.lifetimes if etcd else ())], gossip, settings.roles.run[0]))
         if settings.auto_reload:
