@@ -77,8 +77,12 @@ class DataFolder:
         return node_id
 
     def keep_node_id(self, node_id: str) -> None:
-        """Stores the node ID; it is durable when this returns."""
-        replace_file(self.path / "node-id", f"{node_id}\n".encode())
+        """Stores the node ID; it is durable when this returns. An unchanged ID is not written, because the disk may be full."""
+        file, content = self.path / "node-id", f"{node_id}\n".encode()
+        with contextlib.suppress(OSError):
+            if file.read_bytes() == content:
+                return
+        replace_file(file, content)
 
     def name(self, role: str) -> str:
         """Returns the name that tells this process from others with the same role."""

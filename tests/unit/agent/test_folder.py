@@ -113,3 +113,12 @@ def test_a_read_only_volume_is_named(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_flag=os.ST_RDONLY))
     with pytest.raises(RostraError, match="Read-only file system"):
         DataFolder(tmp_path, ["dns"])
+
+
+def test_an_unchanged_node_id_needs_no_free_space(tmp_path: Path) -> None:
+    folder, node_id = DataFolder(tmp_path, []), str(uuid.uuid4())
+    folder.node_id()
+    folder.keep_node_id(node_id)
+    (tmp_path / "node-id.new").mkdir()  # makes writes fail
+    folder.keep_node_id(node_id)
+    assert folder.node_id() == node_id
