@@ -108,7 +108,11 @@ class DnsWorkers:
         if IS_MACOS:
             log.warning("dns_config.workers requires Linux to distribute queries: on macOS, one process receives all of them")
         self._changed.clear()
-        self._write()
+        try:
+            self._write()
+        except OSError as error:  # a client agent must start on a full disk
+            self._file.unlink(missing_ok=True)  # a crash may have left an outdated one
+            log.error("dns workers wait until their configuration can be written", extra={"reason": error})
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
@@ -155,7 +159,11 @@ class DnsWorkers:
         environment[WORKER_VARIABLE] = PRELOADING if self._preloads else "plain"
         while True:
             if not await on_disk(self._file.exists):  # a DNS service of version 0.10 removes it when it stops
-                await on_disk(self._write)
+                try:
+                    await on_disk(self._write)
+                except OSError:
+                    await asyncio.sleep(_RESTART_S)
+                    continue
             process = _start(command, environment)
             ended = end_of(process)
             self._running.add(process)

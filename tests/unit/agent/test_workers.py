@@ -144,3 +144,23 @@ async def test_two_dns_processes_of_a_node_keep_the_settings_of_their_workers_ap
     for port in (8601, 8602):
         await _build_workers(dns_process(f"-dns-port={port}")).start()
     assert {json.loads(file.read_text())["ports"]["dns"] for file in tmp_path.glob("dns*-workers.json")} == {8601, 8602}
+
+
+async def test_the_agent_starts_on_a_full_disk_and_its_workers_follow(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(sys, "executable", "false")
+    monkeypatch.setattr("rostra.agent.workers._RESTART_S", 0.01)
+    file, obstacle = tmp_path / "dns-workers.json", tmp_path / "dns-workers.json.new"
+    file.write_text("left by a crash")
+    obstacle.mkdir()
+    workers = DnsWorkers(1, Identity("n1", "", "dc1"), tmp_path, [], random.Random(1))
+    await workers.start()
+    assert "dns workers wait" in caplog.text
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(workers.run())
+        workers._changed.set()
+        await until(lambda: "keep their former configuration" in caplog.text)
+        assert not file.exists()
+        assert workers.stats()["dns_workers"] == {"running": "0", "restarts": "0"}
+        obstacle.rmdir()
+        await until(lambda: workers.stats()["dns_workers"]["restarts"] != "0")
+        running.cancel()
