@@ -140,6 +140,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._channel_to = channel_to
         self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         self._stored = _read(folder / FILE) if folder is not None else {}
+        self._must_store = asyncio.Event()
         self._may_have_forgotten_local = has_full_gateway and "local" in self._elsewhere and not self._stored
         self._boot_key = next((key for key in self._stored if key.startswith(BOOT)), "")
         """Empty unless local shares the data directory."""
@@ -189,8 +190,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         return self._roster.processes
 
     async def run(self) -> None:
-        looking = self._keep_looking()
-        await (run_until_first_ends(look=looking, probe=self._keep_probing()) if self._elsewhere else looking)
+        probing = {"probe": self._keep_probing()} if self._elsewhere else {}
+        await run_until_first_ends(look=self._keep_looking(), store=self._keep_storing(), **probing)
 
     async def Report(self, requests: Any, context: Any) -> AsyncIterator[ReportResponse]:  # noqa: N802
         stream = _Stream()
@@ -335,7 +336,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     async def _keep_looking(self) -> None:
         self._roster.report(self._own.describe())
-        settled = None  # the state that is stored and announced
+        settled = None  # the state that is announced
         while True:
             state = (self._roster.version, self._roster.is_unchecked, self._awaits_local)
             if state != settled:
@@ -344,9 +345,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                         self._part_with(process.id, process.reason)
                 self._publish()
                 self._hosts.follow(self._roster.processes)
-                await self._locate_local()
-                is_stored = await self._store()
-                settled = state if await self._announce() and is_stored else None
+                self._must_store.set()
+                settled = state if await self._announce() else None
             # The roster counts looks as seconds, which matters only for other processes.
             await (next_beat(LOOK_S) if self._elsewhere or len(self._roster.processes) > 1 else next_round())
             if time.monotonic() > self._refused_at + DOUBLED_S:
@@ -397,6 +397,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             return {}
         roles = [RoleProcess(role, ProcessState(each.state)) for each in self._roster.processes for role in each.roles]
         return {ROLES_TAG: roles_tag(roles)}
+
+    async def _keep_storing(self) -> None:
+        """Updates the file. It is a separate task, so that a frozen disk does not delay the report of a lost role."""
+        while True:
+            await self._must_store.wait()
+            self._must_store.clear()
+            await self._locate_local()
+            if not await self._store():
+                await next_beat(LOOK_S)
+                self._must_store.set()
 
     async def _locate_local(self) -> None:
         """Notes whether a newly started local process shares the data directory."""

@@ -8,6 +8,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from rostra.agent.node.link import Link
 from rostra.agent.node.relay import Relay
 from rostra.common.model.identity import Identity
 from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
@@ -91,3 +92,28 @@ async def test_a_new_cluster_has_had_no_dns(directory, awaits_cluster, roles):
     await first_run(directory, "local", "dns")
     async with gossip(directory, awaits_cluster=awaits_cluster) as (_, relay, _):
         assert [each.name for each in relay.processes()] == roles
+
+
+@in_virtual_time
+async def test_a_frozen_disk_hides_neither_the_loss_nor_the_return_of_the_checker(directory, monkeypatch):
+    thawed = asyncio.Event()
+
+    async def frozen(function, *arguments):
+        await thawed.wait()
+        return function(*arguments)
+
+    async with gossip(directory) as (world, _, tags):
+        link = Link(own("local"), world.channel)
+        await link.start()
+        await asyncio.sleep(5)
+        monkeypatch.setattr("rostra.agent.node.relay.on_disk", frozen)
+        await link.stop()
+        await asyncio.sleep(25)
+        assert tags.tags == DOWN
+        await world.node(own("local"))
+        await asyncio.sleep(5)
+        assert tags.tags == {}
+        thawed.set()
+        await asyncio.sleep(5)
+    async with gossip(directory) as (_, _, tags):
+        assert tags.tags == AWAITS
