@@ -190,3 +190,22 @@ def test_a_policy_that_was_opened_by_name_is_shown_after_a_rename(visitor: Visit
     visitor.click("Review …")
     visitor.click("Write")
     expect(visitor.page.get_by_role("heading", level=1)).to_have_text("renamed")
+
+
+def test_an_edit_keeps_the_datacenters_of_templates_and_identities(visitor: Visitor, guarded: Deployment) -> None:
+    dns = [{"TemplateName": "builtin/dns", "Datacenters": [name]} for name in ("dc1", "dc2")]
+    service = {"TemplateName": "builtin/service", "TemplateVariables": {"Name": "web"}, "Datacenters": ["dc2"]}
+    accessor = create(guarded.api, "token", TemplatedPolicies=[*dns, service])["AccessorID"]
+    enter(visitor, MANAGEMENT)
+    visitor.open(f"dc1/acls/tokens/{accessor}")
+    visitor.click("Edit")
+    templates = visitor.page.get_by_label("Templates")
+    templates.fill(templates.input_value().replace("web", "api") + "\nbuiltin/service:db")
+    visitor.page.get_by_label("Acts for services").fill("web: dc1, dc2")
+    visitor.click("Review …")
+    visitor.click("Write")
+    expect(dialog(visitor)).to_have_count(0)
+    written = guarded.api.get(f"/v1/acl/token/{accessor}").json()
+    everywhere = {"TemplateName": "builtin/service", "TemplateVariables": {"Name": "db"}}
+    assert written["TemplatedPolicies"] == [*dns, {**service, "TemplateVariables": {"Name": "api"}}, everywhere]
+    assert written["ServiceIdentities"] == [{"ServiceName": "web", "Datacenters": ["dc1", "dc2"]}]

@@ -42,13 +42,16 @@ function entries(name, lineOf, entryOf, more) {
 /** @param {string} name @param {string} kind */
 const links = (name, kind) => entries(name, (link) => link.Name, (Name) => ({ Name }), { names: kind });
 
+/** @param {string} line @param {string} separator */
+const partsOf = (line, separator) => line.split(separator).map((part) => part.trim());
+
 /** "web", or "web:dc1,dc2" for some datacenters. */
 const services = entries(
   "ServiceIdentities",
   ({ ServiceName, Datacenters }) => (Datacenters?.length ? `${ServiceName}:${Datacenters.join(",")}` : ServiceName),
   (line) => {
-    const [ServiceName, places] = line.split(":");
-    return { ServiceName, ...(places ? { Datacenters: places.split(",") } : {}) };
+    const [ServiceName, places] = partsOf(line, ":");
+    return { ServiceName, ...(places ? { Datacenters: partsOf(places, ",") } : {}) };
   },
 );
 
@@ -56,16 +59,20 @@ const services = entries(
 const nodes = entries(
   "NodeIdentities",
   ({ NodeName, Datacenter }) => `${NodeName}:${Datacenter}`,
-  (line) => ({ NodeName: line.split(":")[0], Datacenter: line.split(":")[1] ?? "" }),
+  (line) => ({ NodeName: partsOf(line, ":")[0], Datacenter: partsOf(line, ":")[1] ?? "" }),
 );
 
-/** "builtin/dns", or "builtin/service:web" with the name that it needs. */
+/** "builtin/dns", or "builtin/service:web" with the name that it needs; then "@dc1,dc2" for some datacenters. */
 const templates = entries(
   "TemplatedPolicies",
-  ({ TemplateName, TemplateVariables }) => (TemplateVariables?.Name ? `${TemplateName}:${TemplateVariables.Name}` : TemplateName),
+  ({ TemplateName, TemplateVariables, Datacenters }) => {
+    const template = TemplateVariables?.Name ? `${TemplateName}:${TemplateVariables.Name}` : TemplateName;
+    return Datacenters?.length ? `${template}@${Datacenters.join(",")}` : template;
+  },
   (line) => {
-    const [TemplateName, Name] = line.split(":");
-    return { TemplateName, ...(Name ? { TemplateVariables: { Name } } : {}) };
+    const [template, places] = partsOf(line, "@");
+    const [TemplateName, Name] = partsOf(template, ":");
+    return { TemplateName, ...(Name ? { TemplateVariables: { Name } } : {}), ...(places ? { Datacenters: partsOf(places, ",") } : {}) };
   },
 );
 

@@ -408,7 +408,10 @@ const WORDS = {
     "服务所需的权限：web，或用 web:dc1,dc2 限定数据中心。",
   ],
   "access.hint_NodeIdentities": ["What the agent of a node needs: web-1:dc1", "节点代理所需的权限：web-1:dc1"],
-  "access.hint_TemplatedPolicies": ["builtin/dns, or with a name: builtin/service:web", "builtin/dns，或带名称：builtin/service:web"],
+  "access.hint_TemplatedPolicies": [
+    "builtin/dns, or with a name: builtin/service:web. Append @dc1,dc2 for some datacenters.",
+    "builtin/dns，或带名称：builtin/service:web。追加 @dc1,dc2 可限定数据中心。",
+  ],
   "access.hint_ExpirationTTL": ["For example 12h; empty: no expiry.", "例如 12h；留空表示永不过期。"],
   "access.hint_Local": ["A local token is valid in this datacenter only.", "本地令牌仅在此数据中心有效。"],
   "access.hint_AuthMethod": ["", ""],
