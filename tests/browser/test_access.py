@@ -209,3 +209,18 @@ def test_an_edit_keeps_the_datacenters_of_templates_and_identities(visitor: Visi
     everywhere = {"TemplateName": "builtin/service", "TemplateVariables": {"Name": "db"}}
     assert written["TemplatedPolicies"] == [*dns, {**service, "TemplateVariables": {"Name": "api"}}, everywhere]
     assert written["ServiceIdentities"] == [{"ServiceName": "web", "Datacenters": ["dc1", "dc2"]}]
+
+
+def test_a_merge_keeps_the_revocations_and_additions_of_both_editors(visitor: Visitor, guarded: Deployment) -> None:
+    token = create(guarded.api, "token", ServiceIdentities=[{"ServiceName": name} for name in "abc"])
+    enter(visitor, MANAGEMENT)
+    visitor.open(f"dc1/acls/tokens/{token['AccessorID']}")
+    visitor.click("Edit")
+    services = visitor.page.get_by_label("Acts for services")
+    services.fill("a\nb\nmine")
+    theirs = [{"ServiceName": name} for name in ("a", "theirs")]
+    guarded.api.put(f"/v1/acl/token/{token['AccessorID']}", {**token, "ServiceIdentities": theirs}).raise_for_status()
+    visitor.click("Review …")
+    visitor.click("Write")
+    visitor.click("Look at the new state")
+    expect(services).to_have_value("a\ntheirs\nmine")

@@ -246,12 +246,21 @@ async function send(path, record, draft) {
   }
 }
 
+/** Applies the own removals and additions to their list. @param {string} base @param {string} mine @param {string} theirs */
+function mergeEntries(base, mine, theirs) {
+  const [old, own, other] = [base, mine, theirs].map((text) => text.split("\n").map((line) => line.trim()).filter(Boolean));
+  const kept = other.filter((line) => own.includes(line) || !old.includes(line));
+  const added = own.filter((line) => !old.includes(line) && !other.includes(line));
+  return [...kept, ...added].join("\n");
+}
+
 /** Puts the own changes on what somebody else wrote. @param {Page} page @param {string} kind @param {Draft} draft */
 async function rebase(page, kind, draft) {
   const now = await get(withQuery(recordPath(kind, draft.base[KINDS[kind].id]), { dc: page.route.dc }));
   const [old, theirs] = [textsOf(kind, draft.base), textsOf(kind, now)];
   for (const { name, lines, code } of KINDS[kind].fields) {
-    if (lines || code) draft.texts[name] = merge(old[name], draft.texts[name], theirs[name]).text;
+    if (lines) draft.texts[name] = mergeEntries(old[name], draft.texts[name], theirs[name]);
+    else if (code) draft.texts[name] = merge(old[name], draft.texts[name], theirs[name]).text;
     else if (draft.texts[name] === old[name]) draft.texts[name] = theirs[name];
   }
   draft.base = now;
