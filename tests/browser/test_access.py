@@ -224,3 +224,13 @@ def test_a_merge_keeps_the_revocations_and_additions_of_both_editors(visitor: Vi
     visitor.click("Write")
     visitor.click("Look at the new state")
     expect(services).to_have_value("a\ntheirs\nmine")
+
+
+def test_a_new_key_named_edit_keeps_its_page_while_the_permissions_load(visitor: Visitor) -> None:
+    enter(visitor, MANAGEMENT)
+    visitor.allow("status of 404")
+    visitor.page.route("**/acl/authorize*", lambda _route: None)
+    visitor.open("dc1/kv/pages/edit?new=1")
+    expect(visitor.page.get_by_role("heading", level=1)).to_have_text("Keys pages/edit")
+    visitor.page.unroute_all()
+    expect(visitor.page.get_by_role("textbox", name="Value")).to_be_visible()

@@ -143,7 +143,7 @@ function consulsAddress(key) {
 
 /** @param {Page} page @param {string} key */
 function missing(page, key) {
-  const consuls = page.state.old === undefined && consulsAddress(key);
+  const consuls = page.state.old === undefined && !page.route.query.has("new") && consulsAddress(key);
   if (consuls) queueMicrotask(() => go(consuls, { replace: true }));
   return h(
     "div",
