@@ -82,3 +82,10 @@ def test_a_page_is_not_live_while_its_agent_is_frozen(browser, own):
         finally:
             own.only.send(signal.SIGCONT)
         expect(lost).to_be_hidden()
+
+
+def test_a_filter_resumes_a_paused_list(visitor: Visitor) -> None:
+    visitor.open("dc1/services")
+    visitor.click("Pause")
+    visitor.page.get_by_role("searchbox").fill("no such name")
+    expect(visitor.page.get_by_text("No service matches.")).to_be_visible()

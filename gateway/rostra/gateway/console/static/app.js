@@ -61,6 +61,8 @@ export class Page {
     const source = this.module.source?.(this.route);
     this.list = source?.list ?? "";
     this.question = source ? withQuery(source.list, { dc: this.route.dc, ...source.parameters }) : "";
+    this.paused = false; // the paused rows belong to another question
+    this.waiting = null;
     this.stop_following();
     if (!source) return;
     const parameters = { dc: this.route.dc, ...source.parameters };
