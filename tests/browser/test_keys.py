@@ -236,3 +236,12 @@ def test_a_missing_key_is_not_mistaken_for_the_one_with_its_clean_name(visitor: 
     value(visitor).fill("other")
     write(visitor, "Create the key")
     assert (stored.value("config/twin"), stored.value("config//twin")) == (b"clean", b"other")
+
+
+def test_a_write_that_was_sent_offers_no_cancellation(visitor: Visitor, stored: Stored) -> None:
+    stored.write("config/slow", "1")
+    visitor.page.route("**/slow?cas=*", lambda _route: None)
+    visitor.open("dc1/kv/config/slow")
+    visitor.click("Delete …")
+    visitor.click("Delete the key")
+    expect(dialog(visitor).get_by_role("button")).to_have_text(["Delete the key", "Close", "Copy the command"])

@@ -176,7 +176,7 @@ function contents(plan, state, frame, on) {
           "aria-busy": String(state.busy),
           onclick: on.write,
         }, plan.action)),
-      h("button", { key: "cancel", onclick: on.close }, t(writes ? "write.cancel" : "write.close")),
+      h("button", { key: "cancel", onclick: on.close }, t(writes && !state.busy ? "write.cancel" : "write.close")),
       copy(frame, t("copy.command"), command),
     ),
   ];
