@@ -73,6 +73,8 @@ class LocalState:
         """The origin of each entry that a source other than the files defines, by key."""
         self._keys_of: dict[Origin, tuple[str, ...]] = {}
         self._awaited_sources: frozenset[str] = frozenset()
+        self._overdue_sources: frozenset[str] = frozenset()
+        """Sources whose first list is so late that their former services leave the catalog."""
         self._early_checks: dict[str, Registered] = {}
         """Stored checks, such as maintenance, whose service an awaited source may still define, by key."""
         self._early_statuses: dict[str, tuple[HealthStatus, str, float]] = {}
@@ -188,8 +190,8 @@ class LocalState:
         return origin in self._keys_of
 
     def may_be_defined(self, there: Service) -> bool:
-        """Whether a service in the catalog is from a source that is still awaited."""
-        return there.meta.get(EXTERNAL_SOURCE) in self._awaited_sources
+        """Whether a service in the catalog is from a source that is still awaited, and not overdue."""
+        return there.meta.get(EXTERNAL_SOURCE) in self._awaited_sources - self._overdue_sources
 
     def count(self) -> tuple[int, int]:
         """Returns the numbers of services and checks."""
@@ -323,6 +325,12 @@ class LocalState:
     def await_source(self, source: str) -> None:
         """Keeps what may belong to services of this source from before the start, until ``stop_awaiting``. Call it before ``restore``."""
         self._awaited_sources |= {source}
+
+    def note_overdue(self, source: str) -> bool:
+        """Lets the services of an awaited source leave the catalog, but keeps their stored checks. Returns whether this is news."""
+        is_news = source not in self._overdue_sources
+        self._overdue_sources |= {source}
+        return is_news
 
     def stop_awaiting(self, source: str) -> None:
         self._awaited_sources -= {source}

@@ -163,6 +163,11 @@ class LocalDriver:
         """As ``change``, but does not wait for the catalog."""
         await self._changes.make(make)
 
+    def note_overdue(self, source: str) -> None:
+        """Removes what is left of this source from the catalog. Its instances are still in maintenance when they return."""
+        if self.state.note_overdue(source):
+            self._push.compare_soon()
+
     async def stop_awaiting(self, source: str) -> None:
         """Removes what is left of this source from before the start, here and in the catalog. Raises as ``change`` does."""
         await self._changes.make(lambda state, now: state.stop_awaiting(source))

@@ -164,7 +164,9 @@ class Feed:
         if gone or changed:
             blocked = self._blocked
         is_done &= await self._apply([wanted[name] for name in sorted(blocked) if name in wanted])
-        if self._is_awaited and is_done and (has_list or is_overdue):
+        if is_overdue and not has_list:
+            self._driver.note_overdue(self._source.name)
+        if self._is_awaited and is_done and has_list:
             with contextlib.suppress(RostraError):
                 await self._driver.stop_awaiting(self._source.name)
                 self._is_awaited = False

@@ -18,10 +18,10 @@ from rostra.errors import BadRequest, RostraError
 from rostra.local.core import Definitions, LocalState
 from rostra.local.driver import LocalDriver
 from rostra.local.records import Registered
-from rostra.local.sources.feed import AT_ONCE, Feed, Group, Receiver, stated_check
+from rostra.local.sources.feed import AT_ONCE, PATIENCE_S, Feed, Group, Receiver, stated_check
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
-from tests.support.virtual_time import in_virtual_time
+from tests.support.virtual_time import in_virtual_time, skip
 from tests.support.waiting import until
 from tests.support.work import counted_lines
 from tests.unit.local.push_bench import Cluster
@@ -303,3 +303,20 @@ async def test_a_long_list_is_applied_in_steps_and_one_change_in_it_is_cheap() -
             await life.deliver(box("0", status=CRITICAL), *groups[1:])
         assert life.statuses["box:0"] is CRITICAL
         assert lines() < 4 * len(groups)
+
+
+@pytest.mark.ci
+async def test_maintenance_survives_a_restart_during_a_long_silence_of_the_source(tmp_path: Path) -> None:
+    async with living(folder=tmp_path) as life:
+        life.feed.deliver([box("a"), box("b")])
+        await until(lambda: len(life.in_catalog) == 2)
+        await life.driver.change(lambda state, now: state.set_maintenance("a", enable=True, reason="", now=now))
+        await life.driver.change(lambda state, now: state.set_maintenance("b", enable=True, reason="", now=now))
+    async with living(life.cluster, tmp_path) as life:
+        await until(lambda: life.driver.synced)
+        await skip(PATIENCE_S)
+        await until(lambda: life.in_catalog == [])
+        life.feed.deliver([box("a")])
+        await until(lambda: life.in_catalog == ["a"])
+        assert life.statuses == {"box:a": PASSING, "_service_maintenance:a": CRITICAL}
+        await until(lambda: list(life.state.registered()) == ["check\0_service_maintenance:a"])
