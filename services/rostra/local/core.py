@@ -29,6 +29,8 @@ from rostra.local.records import EXTERNAL_SOURCE, MANY, STATED, CheckState, Orig
 from rostra.local.spellings import Spellings, catalog_key
 
 NO_TOKENS: Final[Mapping[str, str]] = {}
+MAX_RESULT_LENGTH: Final = MAX_OUTPUT_BYTES + 4096
+"""Most characters in the result of a run. Runners limit the body, but not the text around it, such as an HTTP status line."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -671,7 +673,7 @@ class LocalState:
             self._changes.add(node_check_key(check_id))
             if service_id := record.check.service_id:  # they may have been held back with it
                 self._changes |= {node_service_key(service_id), *map(node_check_key, self._of_service[service_id])}
-        self._set(check_id, status, output, now)
+        self._set(check_id, status, output[:MAX_RESULT_LENGTH], now)
 
     def _set(self, check_id: str, status: HealthStatus, output: str, now: float) -> bool:
         """Sets status and output. Returns whether either changed."""

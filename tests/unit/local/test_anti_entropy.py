@@ -396,3 +396,11 @@ def test_in_a_move_a_local_alias_holds_its_service_back_only_until_its_target_ha
     assert pair.push(0.0) == ["node info"]
     pair.state.observe("run", HealthStatus.CRITICAL, "", 1.0)
     assert sorted(pair.push(1.0)) == ["service 'proxy'", "service 'web'"]
+
+
+def test_a_failed_check_with_a_huge_output_is_written_with_its_service() -> None:
+    pair = Pair()
+    pair.state.register_service(WEB, [Check("", "", "", definition=CheckDefinition(http="http://web", interval_s=1.0))], now=0.0)
+    pair.state.observe("service:web", HealthStatus.CRITICAL, "HTTP GET http://web: 500 " + "\U0001f525" * 250_000, 0.0)
+    assert pair.compare() == ["node info", "service 'web'"]
+    assert pair.catalog.checks["service:web"].output.startswith("HTTP GET http://web: 500 ")
