@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
-from rostra.client import PASSING, CheckResult, Service
+from rostra.client import CRITICAL, PASSING, CheckResult, Service
 from rostra.client.agent import Agent
 from rostra.client.errors import ClientError
 from rostra.client.serving.listening import Listening, is_kept_by_gunicorn
@@ -49,9 +50,15 @@ async def leave_behind(agent: Agent, service: Service, within: float) -> bool:
 
 
 async def remove_predecessors(agent: Agent, service: Service) -> None:
-    """Deregisters what ``leave_behind`` has left at this port."""
+    """Deregisters what ``leave_behind`` has left at this port. Waits while clients can find nothing else there, at most for its TTL."""
     with suppress(ClientError):
-        for heartbeat in await _heartbeats_at_port(agent, service):
+        while True:
+            heartbeats = await _heartbeats_at_port(agent, service)
+            is_critical = any(each.service_id == service.id and each.status == CRITICAL for each in heartbeats)
+            if not is_critical or {each.output for each in heartbeats if each.status == PASSING} != {ENDED}:
+                break
+            await asyncio.sleep(LOOK_S)
+        for heartbeat in heartbeats:
             if heartbeat.output.endswith(ENDED):  # an agent puts words before it when the TTL has expired
                 await agent.deregister(heartbeat.service_id)
 
@@ -70,8 +77,12 @@ async def _has_successor(agent: Agent, service: Service) -> bool:
 
 
 async def _heartbeats_at_port(agent: Agent, service: Service) -> list[CheckResult]:
+    """A heartbeat counts as critical if any check of its instance is, as before that check's first result."""
     services = await agent.services()
     own = services.get(service.id, service)  # registration at a gateway replica may have added an address
     place = own.name, own.address, own.port
     there = {other.id for other in services.values() if (other.name, other.address, other.port) == place}
-    return [check for check in (await agent.checks()).values() if check.name == service.checks[0].name and check.service_id in there]
+    checks = [check for check in (await agent.checks()).values() if check.service_id in there]
+    unhealthy = {check.service_id for check in checks if check.status == CRITICAL}
+    heartbeats = [check for check in checks if check.name == service.checks[0].name]
+    return [replace(check, status=CRITICAL) if check.service_id in unhealthy else check for check in heartbeats]
