@@ -78,7 +78,7 @@ def _has_no_address(old: Settings, outside: str | None) -> bool:
 
 
 def _move(client: Client, new: Settings, tls: ssl.SSLContext | None, token: str) -> None:
-    """The client forgets its connections, and what it knows by its watches."""
+    """The client forgets its connections, the instances that it avoids, and what it knows by its watches."""
     http, pool = client._http, client._http._pool
     parts = [part for part in vars(client).values() if part is not http and _is_ours(part) and hasattr(part, "close")]
 
@@ -89,6 +89,10 @@ def _move(client: Client, new: Settings, tls: ssl.SSLContext | None, token: str)
 
     if pool is not None and not pool.loop.is_closed():
         _run(forget(), pool.loop)
+    else:  # the watches have ended with their loop, but their last values would serve as a fallback
+        client._chooser._lists._copies.clear()
+        client.keys._settings._copies.clear()
+    client._chooser._avoided.clear()
     http._settings, http._agent, http._tls, http._token, http._pool = new, new.agent, tls, token, None
 
 

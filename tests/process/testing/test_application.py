@@ -68,6 +68,25 @@ def test_also_in_an_event_loop_that_several_tests_share(runner, rostra_agent, po
     assert runner.run(client.health.choose("shop")).port == port
 
 
+@pytest.mark.parametrize("turn", [1, 2])
+def test_no_instance_is_avoided_because_of_an_earlier_test(rostra_agent, turn):
+    for port in (81, 82):
+        rostra_agent.add_service("shop", port=port, instance=f"shop-{port}")
+    assert {blocking.health.choose("shop").port for _ in range(100)} == {81, 82}
+    blocking.health.avoid(blocking.health.choose("shop"), 600)
+
+
+def test_settings_are_read_in_an_event_loop_that_ends(rostra_agent):
+    blocking.keys.put("shop/colour", "red")
+    assert asyncio.run(client.keys.settings("shop")) == {"colour": "red"}
+
+
+def test_they_are_no_fallback_in_the_next_test(rostra_agent):
+    rostra_agent.kill()
+    with pytest.raises(NotReachable):
+        asyncio.run(client.keys.settings("shop", timeout=0.1))
+
+
 def test_a_test_client_is_no_server(rostra_agent):
     assert isinstance(app, FastAPI)
     with socket.create_server(("127.0.0.1", 0)), TestClient(app):
@@ -105,4 +124,4 @@ def test_the_application_talks_to_the_agent_of_each_test(project: pytest.Pyteste
     for name, value in {"ADDR": "unix:///of-the-developer", "SSL": "1", "TOKEN": "of-the-developer"}.items():
         monkeypatch.setenv(f"CONSUL_HTTP_{name}", value)
     project.makepyfile(web=APPLICATION, test_web=TESTS)
-    project.runpytest_subprocess("-Wdefault").assert_outcomes(passed=9)
+    project.runpytest_subprocess("-Wdefault").assert_outcomes(passed=13)
