@@ -185,3 +185,13 @@ def test_check_names_refusals_losses_and_other_datacenters(rostra: Rostra, file:
 def test_check_warns_that_a_server_leaves_on_sigint(rostra: Rostra, flags: list[str], warns: bool) -> None:
     outcome = rostra("move", "check", "--", "-data-dir=/data", "-bind=127.0.0.1", *flags)
     assert ("set skip_leave_on_interrupt = true" in outcome.out, outcome.code) == (warns, 0)
+
+
+def test_a_check_without_a_type_equals_one_with_a_type(rostra: Rostra, file: File) -> None:
+    untyped = replace(BEAT, type="")
+    for first, second in ((untyped, BEAT), (BEAT, untyped)):
+        assert rostra("move", "diff", file([NODE, first]), file([NODE, second])).code == 0
+        sides = file([NODE, first]), file([NODE, replace(second, status=HealthStatus.CRITICAL)])
+        assert "differs (Status)" in rostra("move", "diff", *sides).out
+        assert rostra("move", "diff", "-allow-expired", *sides).code == 0
+    assert "differs (Type)" in rostra("move", "diff", file([NODE, BEAT]), file([NODE, replace(BEAT, type="tcp")])).out

@@ -76,6 +76,10 @@ class Differences:
         for _, key, kind, name, *packed in self._database.execute(_UNEQUAL):
             first, second, before, after = (None if each is None else msgpack.unpackb(each) for each in packed)
             fields = [] if first is None or second is None else [each for each in first | second if first.get(each) != second.get(each)]
+            if kind == "check" and first and second and ("Type" in first) != ("Type" in second):
+                fields.remove("Type")  # Consul 1.8.7 has none for the top-level checks of a configuration file
+                if not fields:
+                    continue
             if expired_at_ns is not None and before is not None and self._has_expired(kind, key, before, after, fields, expired_at_ns):
                 yield Difference(kind, name, How.EXPIRED, "its lock" if kind == "key" else "")
             else:
@@ -85,7 +89,7 @@ class Differences:
     def _has_expired(self, kind: str, key: bytes, before: Any, after: Any, fields: list[str], now_ns: int) -> bool:
         """``before`` and ``after`` are the ``_facts`` of both sides; ``after`` is None if the record is gone."""
         match kind:
-            case "check" if fields == ["Status"] and after["is_expired_ttl"]:
+            case "check" if fields == ["Status"] and after["is_critical"] and (before["is_ttl"] or after["is_ttl"]):
                 self._expired_checks.add(key.decode())
                 return True
             case "session" if after is None and (before["has_ttl"] or self._expired_checks.intersection(before["checks"])):
@@ -115,7 +119,7 @@ def _facts(record: Record) -> dict[str, object]:
     """What decides whether the record can expire."""
     match record:
         case Check():
-            return {"is_expired_ttl": record.type == "ttl" and record.status is HealthStatus.CRITICAL}
+            return {"is_ttl": record.type == "ttl", "is_critical": record.status is HealthStatus.CRITICAL}
         case Session():
             checks = [place(record.node, each) for each in (*record.node_checks, *record.service_checks, *record.checks)]
             return {"has_ttl": has_ttl(record), "checks": checks, "deletes": record.behavior is SessionBehavior.DELETE}
