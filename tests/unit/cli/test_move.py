@@ -195,3 +195,10 @@ def test_a_check_without_a_type_equals_one_with_a_type(rostra: Rostra, file: Fil
         assert "differs (Status)" in rostra("move", "diff", *sides).out
         assert rostra("move", "diff", "-allow-expired", *sides).code == 0
     assert "differs (Type)" in rostra("move", "diff", file([NODE, BEAT]), file([NODE, replace(BEAT, type="tcp")])).out
+
+
+def test_the_own_datacenter_in_capitals_is_no_other_one(rostra: Rostra, file: File, tmp_path: Path) -> None:
+    (tmp_path / "a.hcl").write_text('data_dir = "data"\nbind_addr = "127.0.0.1"\ndatacenter = "DC1"\nprimary_datacenter = "DC1"')
+    query = PreparedQuery("q", "q", service=ServiceQuery("web", QueryFailover(datacenters=("DC1",))))
+    outcome = rostra("move", "check", "-format=json", "-snapshot", file([NODE, query]), str(tmp_path / "a.hcl"))
+    assert (outcome.code, json.loads(outcome.out)["OtherDatacenters"]) == (0, [])

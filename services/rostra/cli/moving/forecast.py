@@ -51,7 +51,7 @@ class Forecast(Struct, rename="pascal"):
         self.refused += review.problems
         self.no_effect += review.no_effect
         self.warnings += [warning for warning in review.warnings if warning not in review.no_effect]
-        self.other_datacenters |= {values["primary_datacenter"]} - {"", values["datacenter"]}
+        self.other_datacenters |= {values["primary_datacenter"].lower()} - {"", values["datacenter"]}
         if values["retry_join_wan"] or values["start_join_wan"]:
             self.warnings.append(
                 "this agent joins other datacenters, and rostra's servers cannot communicate with Consul's: migrate all datacenters at "
@@ -78,7 +78,8 @@ class Forecast(Struct, rename="pascal"):
                 with_ttl += has_ttl(record)
                 delay_ns = max(delay_ns, record.lock_delay_ns)
             elif isinstance(record, PreparedQuery):
-                self.other_datacenters |= {shown(name) for name in (*record.service.failover.datacenters, *record.service.failover.targets)}
+                failover = record.service.failover
+                self.other_datacenters |= {shown(name.lower()) for name in (*failover.datacenters, *failover.targets)}
         reader = source.reader
         self.lost += [str(finding) for finding in reader.findings if not finding.is_internal]
         if reader.unlisted:
