@@ -254,12 +254,13 @@ def _time(text: str) -> int:
 
 def _duration_ns(given: str | int, kind: str) -> int:
     """Nanoseconds of a duration with a unit, or of a number of nanoseconds."""
-    if isinstance(given, str):
-        try:
-            given = round(parse_duration(given) * SECOND_NS) if given else 0
-        except ValueError:
-            raise HttpError(400, f"{_hint(kind)}time: {duration_problem(given)}") from None
-    return max(-MAX_NS, min(given, MAX_NS))
+    if isinstance(given, int):
+        return max(-MAX_NS, min(given, MAX_NS))
+    try:
+        duration_s = parse_duration(given) if given else 0
+    except ValueError:
+        raise HttpError(400, f"{_hint(kind)}time: {duration_problem(given)}") from None
+    return _duration_ns(round(duration_s * SECOND_NS), kind)
 
 
 def _links(links: list[LinkBody]) -> tuple[Link, ...]:
