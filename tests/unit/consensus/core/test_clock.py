@@ -46,8 +46,7 @@ def dates(server: Server) -> list[float]:
     return [round((each.date_ns - each.time_ns) / 1e9, -1) for each in entries if each.date_ns is not None]
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize("step_s", [20, -600, DAY_S, -DAY_S])
+@pytest.mark.parametrize("step_s", [20, *(pytest.param(each, marks=pytest.mark.ci) for each in (-600, DAY_S, -DAY_S))])
 def test_a_step_of_the_leaders_clock_moves_the_date_and_not_the_time(step_s: int) -> None:
     cluster = Clocked(3)
     leader = cluster.elect("n1")

@@ -69,6 +69,12 @@ def test_3_4_a_follower_that_hears_no_leader_for_its_timeout_starts_an_election(
     assert server.core.role is Role.PRE_CANDIDATE
 
 
+def test_3_4_the_deadline_of_an_idle_leader_is_its_next_heartbeat() -> None:
+    cluster = Cluster(3)
+    leader = cluster.elect("n1")
+    assert leader.core.deadline == cluster.now + TIMING.heartbeat_interval_s
+
+
 def test_3_4_timeouts_are_randomised_and_drawn_anew() -> None:
     cluster = Cluster(3)
     deadlines = set()
@@ -507,6 +513,13 @@ def test_3_10_no_membership_change_outdates_the_log_of_a_target_that_was_asked()
     assert leader.core.change_membership(ChangeAction.REMOVE, leaving, cluster.now) == last_index + 1
 
 
+def test_3_10_a_leader_reports_the_target_of_a_transfer_in_progress() -> None:
+    cluster = Cluster(3)
+    leader = cluster.elect("n1")
+    leader.core.transfer(cluster["n3"].id, cluster.now)
+    assert leader.core.transfer_target == cluster["n3"].id
+
+
 def test_3_10_a_transfer_needs_another_voter() -> None:
     cluster = Cluster(1)
     leader = cluster.elect("n1")
@@ -688,6 +701,17 @@ def test_a_removal_is_undecided_only_while_its_quorum_needs_a_first_acknowledgem
     for name in late:
         core.progress[cluster[name].id].contact_at -= 60
     assert undecided_at(cluster.now) == []
+
+
+def test_4_2_2_a_server_campaigns_while_only_its_own_log_has_its_removal() -> None:
+    cluster = Cluster(2)
+    leader = cluster.elect("n1")
+    index = change(leader, ChangeAction.REMOVE, Member(leader.id, Suffrage.VOTER))
+    cluster.queue.clear()
+    leader.start()
+    cluster.advance(6)
+    assert cluster["n2"].core.role is Role.LEADER
+    assert cluster["n2"].core.commit_index > index
 
 
 def test_4_2_2_a_removed_server_learns_of_it_and_does_not_stand() -> None:
@@ -1015,6 +1039,12 @@ def test_6_4_a_read_is_not_answered_by_a_leader_that_was_replaced() -> None:
     assert [result.index for result in old.reads] == [0, 0]
 
 
+def test_6_4_a_read_without_a_leader_fails_at_once() -> None:
+    server = Cluster(3)["n1"]
+    server.read(ReadMode.LEASE, context=7)
+    assert [(read.context, read.index) for read in server.reads] == [(7, 0)]
+
+
 def test_6_4_a_follower_asks_its_leader_and_answers_itself() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
@@ -1230,6 +1260,28 @@ def test_10_2_1_appends_that_are_not_full_wait_for_an_acknowledgement_when_enoug
     assert [len(append.entries) for append in appends_to(cluster, "n2")] == [1, 1, 5]
     cluster.deliver()
     assert leader.core.commit_index == leader.core.log.last_index
+
+
+def test_10_2_1_appends_lost_with_a_connection_do_not_fill_the_window() -> None:
+    cluster = Cluster(2, Options(max_inflight_bytes=100))
+    leader = cluster.elect("n1")
+    leader.propose(bytes(100))
+    cluster.queue.clear()
+    leader.core.unreachable(cluster["n2"].id)
+    cluster.advance(0.3)
+    index = leader.propose(b"a")
+    cluster.deliver()
+    assert leader.core.commit_index == index
+
+
+def test_a_busy_leader_accepts_proposals_again_after_the_commit() -> None:
+    cluster = Cluster(3, Options(max_uncommitted_bytes=100))
+    leader = cluster.elect("n1")
+    index = leader.propose(bytes(101))
+    with pytest.raises(Busy):
+        leader.propose(b"a")
+    cluster.deliver()
+    assert leader.propose(b"a") == index + 1
 
 
 def appends_to(cluster: Cluster, name: str) -> list[messages.AppendRequest]:
