@@ -46,7 +46,7 @@ async def test_a_log_can_begin_later_after_an_empty_snapshot(open_stores: Open) 
         restore = await anext(attachment)
         assert isinstance(restore, Restore)
         assert restore.meta is not None
-        assert restore.meta.index == 999
+        assert (restore.meta.index, restore.meta.term, restore.meta.time_ns) == (999, 1, 0), "the same in every version"
         assert [data async for data in attachment.read_snapshot(restore.meta)] == []
         assert await commands_until(attachment, 1001) == [b"a"]
     async with leading(open_stores) as consensus:

@@ -14,6 +14,7 @@ import pytest
 from rostra.consensus.core.model import Entry, HardState, Write
 from rostra.consensus.storage import check
 from rostra.consensus.storage.check import StoreCheck
+from rostra.consensus.storage.lmdb_file import LmdbFile
 from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.storage import StorageDamaged
 
@@ -121,6 +122,11 @@ def test_a_first_start_that_was_ended_before_it_wrote_is_no_damage(tmp_path: Pat
     StoreCheck(folder).before_start()
     LmdbStore(folder).close()
     assert check.check_here(folder) == 0
+
+
+def test_a_first_start_that_created_only_empty_tables_is_no_damage(tmp_path: Path) -> None:
+    LmdbFile(tmp_path / LOG_FILE, 1024**2).close()
+    assert check.check_here(tmp_path) == 0
 
 
 def flip_a_bit_of_an_entry(folder: Path) -> None:

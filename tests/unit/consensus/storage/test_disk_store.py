@@ -13,6 +13,7 @@ import pytest
 from rostra.consensus.core.model import Entry, EntryKind, HardState, SnapshotMeta, Write
 from rostra.consensus.storage.check import _check_length
 from rostra.consensus.storage.disk_store import JOURNAL_FILE, DiskStore
+from rostra.consensus.storage.journal import Journal, read_records
 from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.storage import StorageDamaged, StorageFailed, StorageFull
 from rostra.errors import Unsupported
@@ -69,6 +70,25 @@ def test_a_damaged_record_with_others_after_it_is_found(folder: Path) -> None:
     (folder / JOURNAL_FILE).write_bytes(journal)
     with pytest.raises(StorageDamaged, match="journal: the record at byte"):
         DiskStore(folder)
+
+
+def test_a_journal_whose_records_are_zeroed_is_damage(folder: Path) -> None:
+    with (folder / JOURNAL_FILE).open("r+b") as journal:
+        journal.write(bytes(4096))
+    with pytest.raises(StorageDamaged, match="the record at byte 0"):
+        DiskStore(folder)
+
+
+def test_a_damaged_record_before_a_good_one_is_found_without_a_seal(tmp_path: Path) -> None:
+    path = tmp_path / JOURNAL_FILE
+    journal = Journal(path, 1000)
+    journal.begin(7)
+    journal.append(b"first")
+    journal.append(b"second")
+    journal.close()
+    path.write_bytes(path.read_bytes().replace(b"first", b"wrong"))
+    with pytest.raises(StorageDamaged, match="the record at byte 0"):
+        list(read_records(path, 1000, 7, sealed_before=None))
 
 
 def test_a_journal_that_is_missing_or_cut_short_is_damage(folder: Path) -> None:

@@ -81,6 +81,14 @@ def test_the_list_is_read_however_it_was_saved_and_however_the_ids_are_spelt(tmp
     assert [member.id for member in decode_configuration(data).members] == [survivor.own]
 
 
+@pytest.mark.parametrize(("former_id", "name"), [("n1", "name-n1"), ("n0", "")], ids=["member", "no member"])
+def test_a_survivor_keeps_its_name_if_the_last_configuration_has_it(tmp_path: Path, former_id: str, name: str) -> None:
+    survivor = Survivor(tmp_path, former_id)
+    survivor.recover([{"id": "n1", "address": "10.0.0.1:8300"}])
+    (data,) = {data for _, data in survivor.store.recover().configurations}
+    assert [member.node_name for member in decode_configuration(data).members] == [name]
+
+
 def test_a_sole_survivor_can_be_elected(survivor: Survivor) -> None:
     survivor.recover([{"id": "n1", "address": "10.0.0.1:8300"}])
     core = Core(recovered=survivor.store.recover(), node_id="n1", reader=survivor.store, timing=TIMING, random=Random(1), now=0.0)

@@ -20,7 +20,7 @@ from rostra.consensus.core.model import Entry, HardState, SnapshotMeta, Write
 from rostra.consensus.storage.check import SNAPSHOTS, check_here
 from rostra.consensus.storage.lmdb_store import LmdbStore
 from rostra.consensus.storage.snapshot_files import SnapshotFiles
-from rostra.consensus.storage.snapshots import FileSnapshots
+from rostra.consensus.storage.snapshots import LEFT_FREE_BYTES, FileSnapshots
 from rostra.consensus.storage.storage import StorageDamaged, StorageFull
 from rostra.errors import Unavailable
 
@@ -141,6 +141,36 @@ async def test_a_file_that_cannot_grow_leaves_nothing_behind_although_it_cannot_
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
     assert os.listdir(tmp_path) == []
+
+
+async def test_a_snapshot_does_not_use_the_space_reserved_for_the_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "fstatvfs", lambda _: SimpleNamespace(f_bavail=LEFT_FREE_BYTES // 4096 + 1, f_frsize=4096))
+    files = SnapshotFiles(FileSnapshots(tmp_path))
+    writer = await files.begin(NEW, len(DATA))
+    await files.write(writer, bytes(4096))
+    with pytest.raises(StorageFull):
+        await files.write(writer, bytes(4097))
+    writer.discard()
+    files.close()
+
+
+async def test_a_file_that_cannot_be_created_counts_as_a_full_disk() -> None:
+    def create(meta: SnapshotMeta, *, resume: bool) -> None:
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    files = SnapshotFiles(SimpleNamespace(create=create))
+    with pytest.raises(StorageFull, match="Too many open files"):
+        await files.begin(NEW, len(DATA))
+    files.close()
+
+
+async def test_an_operation_is_visible_while_it_runs_so_that_a_hanging_disk_is_detected() -> None:
+    seen: list[bool] = []
+    files = SnapshotFiles(SimpleNamespace(discard_but=lambda *_: seen.append(files.running is not None)))
+    await files.discard_but(NEW, keeps_previous=True)
+    assert seen == [True]
+    assert files.running is None
+    files.close()
 
 
 STEPS: list[tuple[str, str, str]] = [

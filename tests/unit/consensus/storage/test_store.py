@@ -19,6 +19,7 @@ import pytest
 
 from rostra.consensus.core.model import EntryKind, HardState, PeerId, Recovered, Write
 from rostra.consensus.storage.disk_store import DiskStore
+from rostra.consensus.storage.lmdb_file import SPARE_BYTES, LmdbFile
 from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.storage import MemoryStore, StorageDamaged, StorageFailed, StorageFull, Store
 from rostra.errors import Conflict, Unsupported
@@ -106,6 +107,11 @@ def test_a_restore_leaves_nothing_of_the_log(reopen: Reopen) -> None:
     assert store.entries(51, 53) == entries(51, 53, term=4)
 
 
+def test_a_restore_also_removes_the_entries_after_the_snapshot(reopen: Reopen) -> None:
+    reopen().perform([Write(1, entries=entries(1, 21)), Write(2, restore=True, snapshot=snapshot(10, term=4))])
+    assert reopen().recover().last_index == 10
+
+
 def killed(folder: Path) -> DiskStore:
     """What a start finds if the process that uses the folder is killed now."""
     copy = folder.with_name(f"{folder.name} killed")
@@ -153,6 +159,23 @@ def assert_same(disk: Store, memory: MemoryStore) -> None:
 
 
 # -- only on disk ------------------------------------------------------------------------------------------------------
+
+
+def test_compacted_entries_that_are_not_deleted_yet_are_not_recovered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.consensus.storage.lmdb_store.DELETIONS_PER_TRANSACTION", 2)
+    store = LmdbStore(tmp_path)
+    store.perform([Write(1, entries=entries(1, 11))])
+    store.perform([Write(2, snapshot=snapshot(10), compact_to=10)])
+    assert not store.recover().lengths
+    store.close()
+
+
+def test_the_file_is_extended_for_pages_that_lmdb_counts_but_does_not_write(tmp_path: Path) -> None:
+    """Otherwise the next start would reject it as truncated."""
+    file = LmdbFile(tmp_path / LOG_FILE, 16 * SPARE_BYTES)
+    file.extend(5000)
+    assert (tmp_path / LOG_FILE).stat().st_size >= file.size + 5000 + SPARE_BYTES
+    file.close()
 
 
 def test_a_second_process_is_refused(tmp_path: Path) -> None:
