@@ -133,6 +133,11 @@ def test_alive_that_is_not_newer_changes_nothing(met: Bench, incarnation: int) -
     assert met.broadcasts() == []
 
 
+def test_a_change_of_our_own_meta_is_an_update(bench: Bench) -> None:
+    bench.membership.set_meta(b"new")
+    assert bench.membership.take_events() == [NodeUpdated(bench.node("me"), meta_changed=True)]
+
+
 def test_newer_meta_is_an_update(met: Bench) -> None:
     met.hear(alive(2, meta=b"new"))
     assert met.membership.take_events() == [NodeUpdated(met.node(), meta_changed=True)]
@@ -409,6 +414,14 @@ class TestPushPull:
             met.membership.check_versions([foreign])
         assert refusal.value.reason is Reason.BAD_VERSIONS
         met.membership.check_versions([self.row(RowState.ALIVE, 1, "x")])
+
+
+def test_the_versions_of_a_member_that_left_do_not_prevent_a_merge(bench: Bench) -> None:
+    bench.hear(alive(versions=bytes((1, 5, 2, 2, 3, 3))))
+    with pytest.raises(WireError):
+        bench.membership.check_versions([])
+    bench.hear(left())
+    bench.membership.check_versions([])
 
 
 def test_who_is_long_dead_is_forgotten_when_a_round_begins(met: Bench) -> None:

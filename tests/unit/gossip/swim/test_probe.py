@@ -11,7 +11,7 @@ from rostra.consensus.service.fitness import DEAF_PROBES
 from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.broadcasts import BroadcastQueue
 from rostra.gossip.swim.membership import Membership, Node, NodeState
-from rostra.gossip.swim.probe import Acked, PingStream, Prober, Send
+from rostra.gossip.swim.probe import Acked, Found, PingStream, Prober, Send
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.errors import Reason, WireError
@@ -89,6 +89,19 @@ def test_every_member_is_probed_once_in_a_round() -> None:
             assert isinstance(bench.prober.on_ack(Ack(sequence=message.sequence), turn + 0.01), Acked)
     assert len(probed) == 12
     assert set(probed[:6]) == set(probed[5:11]) == {f"p{number}" for number in range(5)}
+
+
+def test_the_next_probe_is_due_one_interval_after_the_last() -> None:
+    bench = Bench(1)
+    ping, at = bench.first_ping()
+    bench.prober.on_ack(Ack(sequence=ping.sequence), at + 0.01)
+    assert bench.prober.deadline == at + LAN.probe_interval_s
+
+
+def test_a_node_that_responds_to_a_search_is_found() -> None:
+    prober = Bench(0).prober
+    ping = prober.search("missing", address(9))
+    assert prober.on_ack(Ack(sequence=ping.sequence), 0.1) == Found(address(9))
 
 
 def test_an_ack_gives_the_round_trip_and_the_coordinate() -> None:
