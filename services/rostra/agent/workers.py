@@ -164,7 +164,12 @@ class DnsWorkers:
                 except OSError:
                     await asyncio.sleep(_RESTART_S)
                     continue
-            process = _start(command, environment)
+            try:
+                process = _start(command, environment)
+            except OSError as error:  # no memory, process or file descriptor is free
+                log.error("dns worker cannot be started: trying again", extra={"worker": number, "reason": error})
+                await asyncio.sleep(_RESTART_S + back_off.next_delay_s())
+                continue
             ended = end_of(process)
             self._running.add(process)
             log.info("dns worker started", extra={"worker": number, "pid": process.pid})

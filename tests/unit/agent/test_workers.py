@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import random
+import shutil
 import sys
 from pathlib import Path
 
@@ -162,5 +163,18 @@ async def test_the_agent_starts_on_a_full_disk_and_its_workers_follow(tmp_path, 
         assert not file.exists()
         assert workers.stats()["dns_workers"] == {"running": "0", "restarts": "0"}
         obstacle.rmdir()
+        await until(lambda: workers.stats()["dns_workers"]["restarts"] != "0")
+        running.cancel()
+
+
+async def test_a_worker_that_cannot_be_started_is_tried_again(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "missing"))
+    monkeypatch.setattr("rostra.agent.workers._RESTART_S", 0.01)
+    workers = DnsWorkers(1, Identity("n1", "", "dc1"), tmp_path, [], random.Random(1))
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(workers.run())
+        await until(lambda: "cannot be started" in caplog.text)
+        assert not workers.ready
+        (tmp_path / "missing").symlink_to(shutil.which("false"))
         await until(lambda: workers.stats()["dns_workers"]["restarts"] != "0")
         running.cancel()
