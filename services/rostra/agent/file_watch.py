@@ -58,7 +58,11 @@ class FileWatch(Part):
         last = self._loaded
         while True:
             await asyncio.sleep(LOOK_S)
-            before, last = last, await self._look()
+            before = last
+            try:
+                last = await self._look()
+            except OSError:  # a directory is inaccessible, which the reload reports
+                last = {}
             if last == before != self._loaded:
                 self._loaded = last
                 await self._reload()

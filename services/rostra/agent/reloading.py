@@ -81,6 +81,8 @@ class Reloader:
             await self.reload()
         except RostraError as error:
             log.error("configuration not reloaded", extra={"reason": error})
+        except Exception as error:  # it would end the file watch, and so the process
+            log.exception("configuration not reloaded", extra={"reason": error})
 
     async def _reload(self) -> tuple[Sequence[str], Sequence[str]]:
         async with self._lock:

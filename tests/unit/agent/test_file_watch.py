@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from rostra.agent.config.load import source_files
+from rostra.agent.config.load import load, source_files
 from rostra.agent.file_watch import FileWatch, Stamps, stamps_of
+from rostra.agent.reloading import Reloader
+from rostra.agent.supervision import Manager
 from tests.support.virtual_time import in_virtual_time
 
 
@@ -68,3 +71,23 @@ async def test_a_change_while_the_process_waited_to_start_is_reloaded():
         running = tasks.create_task(watch.run())
         await asyncio.wait_for(reloaded.wait(), 10)
         running.cancel()
+
+
+@pytest.mark.parametrize("error", [OSError("Too many open files"), UnicodeError("surrogates not allowed")])
+async def test_any_failure_of_a_reload_is_logged_and_the_next_one_works(error, caplog):
+    reloader = Reloader(load(["-dev"], {}), Mock(side_effect=[error, load(["-dev", "-log-level=warn"], {})]), Manager(""))
+    started = asyncio.Event()
+    started.set()
+    await reloader.reload_after(started)
+    assert "configuration not reloaded" in caplog.text
+    await reloader.reload_after(started)
+    assert reloader.loaded.settings.logs.level == "warn"
+
+
+@in_virtual_time
+async def test_a_directory_that_is_inaccessible_for_a_while_does_not_end_the_watch():
+    files, reload = {Path("agent.hcl"): (1,)}, AsyncMock()
+    look = AsyncMock(side_effect=[PermissionError, PermissionError, PermissionError, files, files, asyncio.CancelledError])
+    with pytest.raises(asyncio.CancelledError):
+        await FileWatch(look, reload, files).run()
+    assert reload.await_count == 2
