@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+import stat
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
@@ -19,6 +20,8 @@ from rostra.common.text_files import decode
 READERS: dict[str, Callable[[str], Table]] = {"json": read_json, "hcl": read_hcl}
 _NO_FORMAT = "its name ends in neither .hcl nor .json; -config-format says which it is"
 SIZE_MAX = 16 << 20  # enough for generated definitions, and small enough for memory
+_piped: dict[tuple[Path, int], bytes] = {}
+"""The content of each pipe, by path and inode. A pipe is empty once read, but an agent loads again after admission and at a reload."""
 
 
 def read_files(flags: Sequence[Flag], config_format: str, diagnostics: Diagnostics) -> None:
@@ -79,11 +82,13 @@ def _files_in(folder: Path, flag: str, config_format: str, diagnostics: Diagnost
 def _read_file(path: Path, flag: str, config_format: str, diagnostics: Diagnostics) -> None:
     kind = config_format or path.suffix.removeprefix(".").lower()
     try:
-        path.stat()  # a missing file is reported before a wrong file name
+        status = path.stat()  # a missing file is reported before a wrong file name
         if kind not in READERS:
             raise ValueError(_NO_FORMAT)
         with path.open("rb") as file:
             data = file.read(SIZE_MAX + 1)
+        if stat.S_ISFIFO(status.st_mode):
+            data = _piped[path, status.st_ino] = data or _piped.get((path, status.st_ino), b"")
         if len(data) > SIZE_MAX:
             raise ValueError(f"it is larger than {SIZE_MAX >> 20} MiB")
         text = decode(data)
