@@ -13,7 +13,7 @@ from rostra.common.model.admission import fingerprint_of, is_before_reports
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server
 from rostra.common.role_clients.secrets import Follower, SavingServer, SecretKind, SecretsStatus
-from rostra.errors import Conflict, Unsupported
+from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time
 from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE, READ, WRITE, Right
 from rostra.gateway.api.base.route import Rated, Route
@@ -138,18 +138,24 @@ class SecretsEndpoints(Subject):
 
     def routes(self) -> Sequence[Route]:
         route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/secrets"
+        write = partial(route, checks=(self._check_datacenter,))
         return [
             route("GET", path, "Shows the progress of secret rotations.", self.status, (Right(Resource.KEYRING, READ),)),
-            route("PUT", f"{path}/gossip-key", "Starts a gossip key rotation.", partial(self.begin, SecretKind.GOSSIP_KEY),
+            write("PUT", f"{path}/gossip-key", "Starts a gossip key rotation.", partial(self.begin, SecretKind.GOSSIP_KEY),
                   (Right(Resource.KEYRING, WRITE),)),
-            route("PUT", f"{path}/authority", "Starts a CA rotation.", partial(self.begin, SecretKind.AUTHORITY), ACL_WRITE),
-            route("PUT", f"{path}/backup-key", "Changes the backup encryption key.", self.change_backup_key, ACL_WRITE,
+            write("PUT", f"{path}/authority", "Starts a CA rotation.", partial(self.begin, SecretKind.AUTHORITY), ACL_WRITE),
+            write("PUT", f"{path}/backup-key", "Changes the backup encryption key.", self.change_backup_key, ACL_WRITE,
                   body=BackupKeyBody),
             route("GET", f"{path}/holders", "Lists everything that can obtain a new secret.", self.holders, ACL_READ),
-            route("PUT", f"{path}/token", "Rotates the secret of the request's management token.", self.replace_token, ACL_WRITE,
+            write("PUT", f"{path}/token", "Rotates the secret of the request's management token.", self.replace_token, ACL_WRITE,
                   body=ManagementSecretBody),
-            route("PUT", f"{path}/export", "Returns an up-to-date cluster.json. Requires a management token.", self.export, ACL_WRITE),
+            write("PUT", f"{path}/export", "Returns an up-to-date cluster.json. Requires a management token.", self.export, ACL_WRITE),
         ]  # fmt: skip
+
+    def _check_datacenter(self, request: Request) -> None:
+        if self._other(request):
+            own = self._settings.datacenter
+            raise BadRequest(f"dc: this agent manages only the secrets of {own}; use an agent of the other datacenter", field="dc")
 
     async def holders(self, request: Request) -> Answer:
         found = await self._backends.secrets.holders()
