@@ -13,7 +13,7 @@ from weakref import WeakValueDictionary
 from rostra.client import forks
 from rostra.client.errors import BadAnswer
 from rostra.client.settings import Settings
-from rostra.connecting.streams import open_streams
+from rostra.connecting.streams import open_streams, write_if_open
 
 HEAD_SIZE_MAX: Final = 65536
 LARGE: Final = 512 * 1024
@@ -106,10 +106,10 @@ class Connection:
         if is_asked_first := len(body) > LARGE:
             fields["Expect"] = "100-continue"
         lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items()), "\r\n"]
-        self._writer.write("\r\n".join(lines).encode() + (b"" if is_asked_first else body))
+        write_if_open(self._writer, "\r\n".join(lines).encode() + (b"" if is_asked_first else body))
         status, found = await self._head()
         if status == 100 and is_asked_first:
-            self._writer.write(body)
+            write_if_open(self._writer, body)
             await self._writer.drain()
         while status < 200:  # an interim answer (RFC 9110, section 15.2)
             status, found = await self._head()

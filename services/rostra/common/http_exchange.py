@@ -17,6 +17,7 @@ import httptools
 from msgspec import Struct, field
 
 from rostra.common.text_files import utf8_or_latin1
+from rostra.connecting.streams import write_if_open
 
 MAX_HEAD: Final = 1 << 20
 """Most bytes of a head, as in Go's client."""
@@ -106,7 +107,7 @@ async def exchange(
     ``ExchangeError`` and ``OSError`` only until the head is read."""
     reader, writer = streams
     try:
-        writer.write(request)
+        write_if_open(writer, request)
         received = await _read_head(reader, response)
         if wants_body():
             await _read_body(reader, response, received, limit)

@@ -17,7 +17,7 @@ from rostra.common.disk_threads import on_disk
 from rostra.common.http_exchange import request_bytes
 from rostra.common.model.addresses import host_port
 from rostra.common.proxies import PORTS, proxy_for
-from rostra.connecting.streams import Streams, open_streams
+from rostra.connecting.streams import Streams, open_streams, write_if_open
 from rostra.errors import Unavailable
 
 MAX_HEAD: Final = 65_536
@@ -95,7 +95,7 @@ async def _reach(proxy: SplitResult) -> Streams:
 async def _tunnel(streams: Streams, proxy: SplitResult, server: str) -> None:
     """Asks for a tunnel (RFC 9110, section 9.3.6). Leaves nothing in the reader, where it would pass for data that TLS has verified."""
     reader, writer = streams
-    writer.write("\r\n".join([f"CONNECT {server} HTTP/1.1", f"Host: {server}", *map(": ".join, _login(proxy)), "", ""]).encode())
+    write_if_open(writer, "\r\n".join([f"CONNECT {server} HTTP/1.1", f"Host: {server}", *map(": ".join, _login(proxy)), "", ""]).encode())
     received = b""
     while (head := _HEAD.match(received, 0, MAX_HEAD)) is None:
         data = b""

@@ -49,6 +49,12 @@ async def race(addresses: Sequence[str], connect: Callable[[str], Awaitable[Stre
     raise reported(failures)
 
 
+def write_if_open(writer: asyncio.StreamWriter, data: bytes) -> None:
+    """Drops the data if the connection is lost, where uvloop would raise ``RuntimeError``. The next read or drain reports the loss."""
+    if not writer.transport.is_closing():
+        writer.write(data)
+
+
 def _kept_alive(streams: Streams) -> Streams:
     transport = streams[1].transport
     if not transport.is_closing() and (connection := transport.get_extra_info("socket")) is not None:

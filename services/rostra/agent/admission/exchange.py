@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from rostra.common.model.admission import Heritage
-from rostra.connecting.streams import open_streams
+from rostra.connecting.streams import open_streams, write_if_open
 from rostra.errors import PermissionDenied, Unavailable
 
 MAX_LINE_BYTES: Final = 16 * 1024
@@ -138,7 +138,7 @@ async def ask(address: str, context: ssl.SSLContext, name: str, request: Request
             if callable(request):
                 request = request(writer.get_extra_info("ssl_object").getpeercert(binary_form=True))
             async with asyncio.timeout(ANSWER_S):
-                writer.write(msgspec.json.encode(request) + b"\n")
+                write_if_open(writer, msgspec.json.encode(request) + b"\n")
                 answer = msgspec.json.decode(await reader.readuntil(), type=Answer)
         finally:
             writer.transport.abort()

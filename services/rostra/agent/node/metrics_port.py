@@ -24,6 +24,7 @@ from rostra.common.rpc.time_slices import take_turn
 from rostra.common.sending import SendProgress
 from rostra.common.telemetry.consul_names import NO_OTHERS, exposition
 from rostra.common.telemetry.metrics import TEXT_FORMAT
+from rostra.connecting.streams import write_if_open
 from rostra.errors import AddressTaken, RostraError
 
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ class _HttpPort(ABC):
                 head = await reader.readuntil(b"\r\n\r\n")
                 status, content_type, body = await self._answer(head.split(b" ", 2)[1])
                 headers = f"Content-Type: {content_type}\r\nContent-Length: {len(body)}\r\nConnection: close"
-                writer.write(f"HTTP/1.1 {status}\r\n{headers}\r\n\r\n".encode() + body)
+                write_if_open(writer, f"HTTP/1.1 {status}\r\n{headers}\r\n\r\n".encode() + body)
         except (TimeoutError, OSError, IndexError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
             pass  # not an HTTP request, or the client has closed the connection
         finally:

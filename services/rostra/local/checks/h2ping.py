@@ -7,6 +7,7 @@ import struct
 from typing import Final
 
 from rostra.common.model.catalog import CheckDefinition
+from rostra.connecting.streams import write_if_open
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason, split_address
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
 
@@ -51,7 +52,7 @@ class H2PingCheck:
 
 async def _ping(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> str:
     """Returns the problem, or an empty string. The server's first frame must be SETTINGS. The client may send frames before it arrives."""
-    writer.write(PREFACE + frame(SETTINGS) + frame(PING, payload=OPAQUE))
+    write_if_open(writer, PREFACE + frame(SETTINGS) + frame(PING, payload=OPAQUE))
     for number in range(MAX_FRAMES):
         size, kind, flags = await _read_head(reader)
         if size > MAX_FRAME or (number == 0 and kind != SETTINGS):
@@ -62,7 +63,7 @@ async def _ping(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> s
         if kind == GOAWAY:
             return "the server said GOAWAY"
         if kind == SETTINGS and not flags & ACK:
-            writer.write(frame(SETTINGS, flags=ACK))
+            write_if_open(writer, frame(SETTINGS, flags=ACK))
     return "the server does not answer the ping"
 
 

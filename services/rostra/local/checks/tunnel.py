@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from rostra.common.system import temporary_socket
-from rostra.connecting.streams import Streams
+from rostra.connecting.streams import Streams, write_if_open
 
 CHUNK: Final = 65_536
 
@@ -49,6 +49,6 @@ async def _relay(listener: socket.socket, remote: Streams) -> None:
 async def _pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     with contextlib.suppress(OSError):
         while data := await reader.read(CHUNK):
-            writer.write(data)
+            write_if_open(writer, data)
             await writer.drain()
     writer.close()
