@@ -39,7 +39,8 @@ AHEAD_S: Final = 86400
 """A backup whose time is further ahead than this is from a wrong clock."""
 MAX_SERVERS: Final = 32
 """Of each cluster, the files of so many servers are opened: those that have saved last."""
-_CLUSTER: Final = re.compile(r".+?-([0-9a-f]{8})-")
+_CLUSTER: Final = re.compile(r".+?(?:-20[0-9]{2}[01][0-9][0-3][0-9](?:-.*?)??)?-([0-9a-f]{8})-")
+"""Finds the cluster in ``DATACENTER-CLUSTER-SERVER-``. A date, as in ``prod-20240101``, counts only if no other ID follows."""
 
 
 class StoredBackup(NamedTuple):

@@ -188,3 +188,20 @@ def test_the_file_before_a_corrupt_scheduled_backup_is_offered(place, has_manual
     previous, newest = place.save(A, 10, 0), place.save(A, 20, 60)
     Path(newest).write_bytes(b"")
     assert place.offered(f"{newest} may be the newest") == [previous]
+
+
+@pytest.mark.parametrize(
+    ("datacenter", "cluster", "server"),
+    [
+        ("prod-20240101", A, "s1"),
+        ("prod-20240101-eu", A, "s1"),
+        ("prod-20240101", A, "i-0123abcd"),
+        ("dc1", A, "i-0123abcd"),
+        ("dc1", f"20240101{A[8:]}", "s1"),
+    ],
+)
+def test_a_date_in_the_datacenter_is_not_the_cluster_id(place, datacenter, cluster, server):
+    place.save(cluster, 10, 0, datacenter=datacenter, server="retired", to=OTHER)
+    newest = place.save(cluster, 20, 60, datacenter=datacenter, server=server)
+    assert place.chosen() == (newest,)
+    assert {each.cluster for each in list_backups(str(place.path))} == {cluster[:8]}
