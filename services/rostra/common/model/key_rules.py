@@ -58,6 +58,7 @@ def find_errors(transaction: Transaction) -> tuple[OperationError, ...]:
     for number, operation in enumerate(transaction.operations):
         try:
             _check_operation(operation)
+            _check_quoted_names(operation)
         except BadRequest as error:
             errors.append(OperationError(number, str(error)))
     return tuple(errors)
@@ -123,6 +124,23 @@ def _check_operation(operation: Operation) -> None:
             check_service_and_checks(check.node, None, (check,))
         case _:
             pass  # verbs that only name a record
+
+
+def _check_quoted_names(operation: Operation) -> None:
+    """Bounds the names that a refusal repeats, because outcomes are remembered. Commands in the log are exempt."""
+    match operation:
+        case KeyOperation(verb=KeyVerb.CHECK_SESSION):
+            check_name(operation.session, "Session")
+        case NodeOperation(CatalogVerb.GET | CatalogVerb.DELETE_CAS, node):
+            check_name(node.name or node.id, "Node")
+        case ServiceOperation(CatalogVerb.GET, node_name, service):
+            check_name(node_name, "Node")
+            check_name(service.id, "ServiceID")
+        case CheckOperation(CatalogVerb.GET, check):
+            check_name(check.node, "Node")
+            check_name(check.check_id, "CheckID")
+        case _:
+            pass
 
 
 def _check_key_operation(operation: KeyOperation) -> None:
