@@ -64,6 +64,8 @@ class SessionExpiry:
         """The term in which the timers run; 0: this server does not lead."""
         self._lost_s = 0.0
         """The sum of the times without service. The clock of the timers is behind that of the event loop by so much."""
+        self._ending: set[tuple[str, int]] = set()
+        """The ID and create index of each session whose expiry is being written. A renewal cannot recall that write."""
 
     async def renew(self, session_id: str) -> tuple[Session, float | None]:
         """Starts the time to live of a session again. Returns the session and the seconds until it ends. Raises ``NotFound``, or
@@ -74,7 +76,7 @@ class SessionExpiry:
     def _renew_now(self, session_id: str) -> tuple[Session, float | None]:
         self.serving_term()
         session = self._driver.state.store.sessions.get(session_id.lower())
-        if session is None:
+        if session is None or (session.id, session.create_index) in self._ending:
             raise NotFound(f"Session id '{session_id}' not found")
         return session, self._timers.renew(session, self.now())
 
@@ -187,7 +189,11 @@ class SessionExpiry:
         """Ends these sessions. Returns those that must be tried again."""
         sessions = [self._driver.state.store.sessions.get(session_id) for session_id in overdue]
         commands = [self._writes.write(DestroySession(session_id), only_in_term=term, author=EXPIRY) for session_id in overdue]
-        results = await asyncio.gather(*commands, return_exceptions=True)
+        self._ending = {(each.id, each.create_index) for each in sessions if each is not None}
+        try:
+            results = await asyncio.gather(*commands, return_exceptions=True)
+        finally:
+            self._ending.clear()
         again: list[str] = []
         for session_id, session, result in zip(overdue, sessions, results, strict=True):
             if isinstance(result, RostraError):

@@ -183,6 +183,26 @@ async def test_a_renewal_saves_a_session_whose_end_the_log_has_refused(near: Wor
     assert await ids(near) == [made]
 
 
+@pytest.mark.ci
+async def test_a_session_whose_expiry_is_being_written_is_not_renewed(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    write, committed = near.role.writes.write, asyncio.Event()
+
+    async def slow(*arguments: Any, **options: Any) -> int:
+        await committed.wait()
+        return await write(*arguments, **options)
+
+    near.consensus.lead(1, here=True)
+    await near.client.register(registration("a"))
+    made, _ = await near.sessions.create(session(ttl=TTL))
+    other, _ = await near.sessions.create(session(ttl="60s"))
+    monkeypatch.setattr(near.role.writes, "write", slow)
+    await pass_time(22)
+    assert await near.role.session_expiry.renew_all([made, other]) == {made}
+    committed.set()
+    await pass_time(1)
+    assert await ids(near) == [other]
+
+
 async def test_only_the_leader_ends_sessions(near: World) -> None:
     await near.client.register(registration("a"))
     await near.sessions.create(session(ttl=TTL))
