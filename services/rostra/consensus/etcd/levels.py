@@ -29,6 +29,8 @@ async def raise_level(state: State, access: Access, level: int, understood: int)
         answer = await access.txn(request)
         if answer.succeeded:
             state.cluster_changed(cluster, answer.header.revision)
+        elif not answer.responses[0].response_range.kvs:
+            raise NotReady("the log in etcd has lost its cluster ID")
         for kv in answer.responses[0].response_range.kvs:  # another server was faster
             found = decode_record(kv, Cluster)
             if found.id != cluster.id:

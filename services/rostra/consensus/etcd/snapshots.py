@@ -160,6 +160,7 @@ class Snapshots:
     async def read(self, snapshot: Snapshot) -> AsyncIterator[bytes]:
         """The data, in chunks. Raises ``Unavailable`` if a part is missing: newer snapshots have replaced this one."""
         unpacker, crc32 = zlib.decompressobj(), 0
+        corrupt = f"the snapshot of entry {snapshot.index} in etcd is damaged"
         for number in range(snapshot.parts):
             answer = await self._access.range(wire_pb2.RangeRequest(key=self._state.keys.part(snapshot.id, number)))
             if not answer.kvs:
@@ -167,8 +168,12 @@ class Snapshots:
             part = answer.kvs[0].value
             crc32 = zlib.crc32(part, crc32)
             while part:
-                if chunk := unpacker.decompress(part, CHUNK_BYTES):
+                try:
+                    chunk = unpacker.decompress(part, CHUNK_BYTES)
+                except zlib.error:
+                    raise Unavailable(corrupt) from None
+                if chunk:
                     yield chunk
                 part = unpacker.unconsumed_tail
         if crc32 != snapshot.crc32 or (snapshot.parts and not unpacker.eof):
-            raise Unavailable(f"the snapshot of entry {snapshot.index} in etcd is damaged")
+            raise Unavailable(corrupt)

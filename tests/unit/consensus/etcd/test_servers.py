@@ -237,15 +237,16 @@ async def test_a_newcomer_never_takes_half_a_snapshot_for_the_whole(monkeypatch:
                 pass
 
 
+@pytest.mark.parametrize("kept", [slice(-5), slice(5, None)])
 @in_virtual_time
-async def test_a_damaged_snapshot_is_noticed() -> None:
+async def test_a_damaged_snapshot_is_noticed(kept: slice) -> None:
     async with Cluster(snapshot_threshold=20) as cluster:
         server = cluster.start("a")
         await cluster.leader()
         await propose_all(server, 50)
         await until(lambda: server.state.newest)
         part = cluster.store.keys[KEYS.part(server.state.newest.id, 0)]
-        part.value = part.value[:-5]
+        part.value = part.value[kept]
         with pytest.raises(RostraError, match="damaged"):
             async for _ in server.consensus.state_machines.read_snapshot(server.state.snapshot):
                 pass
@@ -578,3 +579,16 @@ async def test_indexes_go_on_where_another_log_ended() -> None:
         newcomer = cluster.start("b")
         await cluster.settled()
         assert newcomer.machine.applied == server.machine.applied
+
+
+@in_virtual_time
+async def test_raising_the_level_in_an_emptied_etcd_fails_instead_of_looping() -> None:
+    async with Cluster() as cluster:
+        cluster.start("a", level=1)
+        await cluster.leader()
+        await cluster.stop("a")
+        server = cluster.start("b", level=2)
+        await propose_all(server, 5)
+        cluster.store.restore((1, {}, []))
+        with pytest.raises(RostraError, match="lost its cluster ID"):
+            await asyncio.wait_for(propose(server, "x", level=2), 20)
