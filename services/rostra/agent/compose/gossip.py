@@ -26,7 +26,7 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.servers import BOOTSTRAP_TAG, CLIENT_ROLE, DEV_JOIN_TAG, ENGINE_TAG, ETCD, EXPECT_TAG, ROLE_TAG, SERVER_ROLE
 from rostra.common.rpc.handlers import Handlers
 from rostra.gossip.belonging import Place
-from rostra.gossip.joining import RetryJoin
+from rostra.gossip.joining import FIRST_RETRY_S, RetryJoin
 from rostra.gossip.pool import PoolConfig
 from rostra.gossip.role import GossipRole
 from rostra.gossip.serf.members import RECONNECT_TIMEOUT_TAG
@@ -186,7 +186,7 @@ def _timing(profile: Timing, keys: GossipTiming, reconnect_timeout_s: float) -> 
 
 
 def _retry(addresses: Sequence[str], interval_s: float, attempts: int, *, may_stay_alone: bool = False) -> RetryJoin | None:
-    return RetryJoin(addresses, interval_s, attempts, may_stay_alone) if addresses else None
+    return RetryJoin(addresses, interval_s if interval_s > 0 else FIRST_RETRY_S, attempts, may_stay_alone) if addresses else None
 
 
 def _storage(pool: str, settings: Settings, data: Path | None) -> PoolStorage | None:
