@@ -193,7 +193,8 @@ class LeaderLoop:
         disputed: set[str] = set()
         for first in range(0, len(names), MAX_CONFIRMED):
             disputed |= await self._disputed(names[first : first + MAX_CONFIRMED])
-        disputed.update(filter(self._is_alive, names))  # they have returned since the comparison
+        left = [each.member for each in changes if each.kind is ReconciliationKind.LEFT]
+        disputed.update(filter(self._is_alive, names + left))  # they have returned since the comparison
         self._postponed |= disputed
         return [each for each in changes if each.member not in disputed]
 

@@ -164,3 +164,25 @@ async def test_members_that_return_while_their_disputed_failures_are_compared_ne
         near.gossip.change(last)
         await near.until(lambda name=last.name: health(near, name) is HealthStatus.PASSING)
     assert [book(near).check(name, "serfHealth") for name in ids] == checks
+
+
+async def test_a_member_that_rejoins_while_another_failure_is_confirmed_keeps_its_services(near: World) -> None:
+    async def rejoin(names: object) -> set[str]:
+        near.gossip.change(member("c"))
+        await near.until(lambda: near.role.members.members["c"].status is MemberStatus.ALIVE)
+        return set()
+
+    near.consensus.lead(1, here=True)
+    near.gossip.change(member("c"))
+    near.gossip.change(member("d", id=ID_2))
+    await near.until(lambda: health(near, "c") is health(near, "d") is HealthStatus.PASSING)
+    await near.client.register(registration("c", node_id=ID_1, skip=True, service=service()))
+    near.consensus.lead(0)
+    await near.until(lambda: not near.role.leadership.current.is_leader)
+    near.gossip.change(member("c", MemberStatus.LEFT))
+    near.gossip.change(member("d", MemberStatus.FAILED, id=ID_2))
+    await near.until(lambda: near.role.members.members["d"].status is MemberStatus.FAILED)
+    near.role.leader_loop._disputed = rejoin
+    near.consensus.lead(2, here=True)
+    await near.until(lambda: health(near, "d") is HealthStatus.CRITICAL)
+    assert book(near).service("c", "web") is not None
