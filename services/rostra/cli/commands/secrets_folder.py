@@ -81,7 +81,7 @@ class SecretsFolder:
         answer = self.api.ask("PUT", f"{PATH}/export", "exporting the secrets")
         cluster, old = read_cluster_file(json.loads(answer.body)["ClusterFile"].encode()), self._cluster_file()
         cluster = replace(cluster, servers=tuple(servers) or (self._updated(old.servers, cluster) if old else cluster.servers))
-        pending = self._tokens.value(TO_DELETE)  # of an interrupted rostra rotate token
+        pending = self._token_to_delete(cluster.tokens.management)
         self._tokens.write(cluster.tokens.management, pending and TO_DELETE + pending)
         invite = f"{cluster.invite(for_servers=False).text}\n"
         for name, text in (("cluster.json", cluster.text), ("invite", invite), ("authority.pem", cluster.heritage.authority)):
@@ -116,6 +116,13 @@ class SecretsFolder:
                 "To use other addresses, such as a load balancer, run rostra secrets export -servers"
             )
         return servers
+
+    def _token_to_delete(self, secret: str) -> str:
+        """Returns the accessor ID that an interrupted ``rostra rotate token`` must still delete once the file has ``secret``, if any."""
+        if secret != self._tokens.value(TO_CREATE):
+            return self._tokens.value(TO_DELETE)
+        old, new = token_of(with_token(self._options, self._tokens.value(TOKEN))), token_of(self.api)
+        return str(old["AccessorID"]) if old and new and old["AccessorID"] != new["AccessorID"] else ""
 
     def _secret(self) -> str:
         token = token_of(self.api)
