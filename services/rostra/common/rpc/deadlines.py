@@ -71,5 +71,5 @@ class Deadlines(Generic[T]):
                 if self._ticks.get(item) == tick:  # an earlier one may have removed it, or changed its deadline
                     self.discard(item)
                     self._expired(item)
-        if self._items and self._timer is None:
+        if self._items:  # a callback may have armed the timer for a later tick
             self._arm(min(self._items))

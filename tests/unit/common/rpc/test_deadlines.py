@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from rostra.common.rpc.deadlines import TICK_S, Deadlines
+from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
 
@@ -52,3 +53,18 @@ async def test_nothing_is_told_after_clear() -> None:
     deadlines.add("b", 0.0)
     await until(lambda: len(told) >= 1)
     assert told == ["b"]
+
+
+@in_virtual_time
+async def test_a_later_deadline_from_a_callback_delays_no_earlier_one() -> None:
+    now, told = asyncio.get_running_loop().time(), list[str]()
+
+    def expired(thing: str) -> None:
+        told.append(thing)
+        deadlines.add("late", now + 600)
+
+    deadlines: Deadlines[str] = Deadlines(expired)
+    deadlines.add("first", now + 1)
+    deadlines.add("second", now + 2)
+    await asyncio.sleep(3)
+    assert told == ["first", "second"]
