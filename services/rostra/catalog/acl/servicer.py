@@ -10,7 +10,7 @@ import logging
 import time
 import uuid
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any, Final
 
@@ -347,14 +347,9 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
 
     async def _require(self, level: Level, header: common_pb2.RequestHeader, consistency: Consistency = Consistency.DEFAULT) -> Caller:
         """Returns who the request acts for. Raises ``PermissionDenied`` if it lacks the right on access control."""
-        try:
+        with self._audit.record_denial(Change("write", "access control"), header.request_id) if level is Level.WRITE else nullcontext():
             caller = await self._reads.caller(header, consistency)
             caller.require(Resource.ACL, level)
-        except PermissionDenied:
-            if level is not Level.WRITE:
-                raise
-            with self._audit.record(Change("write", "access control"), header.request_id):
-                raise
         return caller
 
     async def _fresh_members(self, header: common_pb2.RequestHeader) -> Members:
