@@ -93,6 +93,7 @@ class Agent:
         identity = self.identity = Identity(self.machine.name, folder.node_id(), "dc1", address, address, settings.server.enabled)
         process = self._process = context_for(loaded, identity, folder)
         process.wiring.connect_elsewhere = lambda address, datacenter: self.machine.channel_to(address.partition(":")[0])
+        process.wiring.connector.connect = lambda address: self.machine.channel_to(address.partition(":")[0])
         self._control, self._catalog = control_for(process), None
         self.handlers, self.token = process.wiring.handlers, process.tokens.for_agent
         self.gossip = Gossip(self.machine, dict(pool_configs(settings, identity, None)[0].tags), settings.join.retry_join)
