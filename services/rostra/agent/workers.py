@@ -184,8 +184,9 @@ class DnsWorkers:
 
 
 def _start(command: Sequence[str], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
-    """Starts a worker with SIGHUP blocked, so that a reload before ``hold_signals`` does not kill it."""
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
+    """Starts a worker with SIGHUP blocked, so that a reload before ``hold_signals`` does not kill it. SIGINT stays blocked:
+    Ctrl-C reaches the whole process group, but the parent stops its workers itself."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP, signal.SIGINT])
     try:
         # uvloop's create_subprocess_exec would fork, and gRPC's fork handlers can abort the child.
         return start_program(command, env=environment, stdout=subprocess.DEVNULL)

@@ -178,3 +178,24 @@ async def test_a_worker_that_cannot_be_started_is_tried_again(tmp_path, monkeypa
         (tmp_path / "missing").symlink_to(shutil.which("false"))
         await until(lambda: workers.stats()["dns_workers"]["restarts"] != "0")
         running.cancel()
+
+
+async def test_a_worker_leaves_ctrl_c_to_its_parent(tmp_path, monkeypatch):
+    program = tmp_path / "worker"
+    lines = [
+        f"#!{sys.executable}",
+        "import pathlib, signal",
+        "from rostra.agent import signals",
+        "signals.hold_signals()",
+        "signal.raise_signal(signal.SIGINT)",
+        "pathlib.Path(__file__).with_name('survived').touch()",
+    ]
+    program.write_text("\n".join(lines))
+    program.chmod(0o700)
+    monkeypatch.setattr(sys, "executable", str(program))
+    workers = DnsWorkers(1, Identity("n1", "", "dc1"), tmp_path, [], random.Random(1))
+    async with asyncio.TaskGroup() as tasks:
+        running = tasks.create_task(workers.run())
+        await until(lambda: workers.stats()["dns_workers"]["restarts"] != "0")
+        running.cancel()
+    assert (tmp_path / "survived").exists()
