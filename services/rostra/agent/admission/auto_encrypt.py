@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from ipaddress import ip_address
 
 from cryptography import x509
@@ -26,7 +27,7 @@ from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.admission import Issuer
 from rostra.common.model.identity import Identity
-from rostra.errors import RostraError, Unavailable
+from rostra.errors import PermissionDenied, RostraError, Unavailable
 
 
 class AutoEncrypt:
@@ -108,7 +109,12 @@ class AutoEncrypt:
         issuers = sorted(random.sample(issuers, len(issuers)), key=lambda each: each.authority != self._issued_by)
         key = await on_disk(self._keys.public_key)
         request = Renew(self._identity.name, key.decode(), self._token(), admission.dns_san, admission.ip_san)
-        answer = await first_answer((each.address for each in issuers), lambda address: self._ask(address, request))
+        try:
+            answer = await first_answer((each.address for each in issuers), lambda address: self._ask(address, request))
+        except PermissionDenied:
+            with suppress(RostraError):  # a refusal can last, and programs still need the CAs of new servers
+                await self._store_authorities()
+            raise
         await on_disk(self._keys.keep_certificate, answer.certificate, answer.authority)
         self._issued_by = await on_disk(self._keys.authority_name)
         self._has_old_names = False

@@ -126,3 +126,15 @@ async def test_auto_encrypt_renews_at_the_start_only_if_the_names_have_changed(s
     for names in ("", 'dns_san = ["Web.example"]', 'dns_san = ["Web.example"] ip_san = ["FD00:0::1"]', ""):
         assert await renews(names), names
         assert not await renews(names), names
+
+
+async def test_a_client_whose_renewal_is_refused_still_stores_the_authorities(server: Server, tmp_path: Path) -> None:
+    view = GossipView("dc1")
+    view.servers["s"] = replace(member("s", server=True, admit=f"{server.number}:{server.keys.authority_name()}"), address="127.0.0.1")
+    flags = ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'c'}", f'-hcl=ca_file = "{server.keys.folder.authority}"']
+    loaded = load([*flags, '-hcl=auto_encrypt { tls = true dns_san = ["server.dc1.consul"] }'], {})
+    await enter(loaded)
+    certificates = ProcessCertificates(loaded.settings.tls)
+    assert certificates.internal_rpc is not None
+    assert await AutoEncrypt(loaded.settings, IDENTITY, certificates.internal_rpc, str, view, certificates.follow).step()
+    assert (tmp_path / "c/admission/client-authorities.pem").read_bytes() == server.keys.folder.authority.read_bytes()
