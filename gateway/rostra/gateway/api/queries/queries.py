@@ -15,7 +15,7 @@ from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.rpc.status import http_status
 from rostra.common.rpc.time_slices import begin_request, in_slices
-from rostra.errors import BadRequest, Busy, Conflict, NotFound, RostraError
+from rostra.errors import BadRequest, Conflict, NotFound, RostraError
 from rostra.gateway.api.base.rights import READ, SEE_NODES, SEE_SERVICES, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVERS, UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Subject
@@ -128,8 +128,6 @@ class QueryEndpoints(Subject):
                 return await call(self._backends.queries.of(self._other(request)))
             except NotFound:
                 raise _not_found() from None
-            except Busy:
-                raise  # ``error_answer`` chooses the status, and adds Retry-After
             except RostraError as error:
                 raise _failed(error) from error
 

@@ -14,8 +14,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.queries import QueryFailover
 from rostra.common.model.sessions import CreateSession, Session
-from rostra.common.role_clients.queries import QueryClient
-from rostra.errors import TRY_LATER, RateLimited, Unsupported
+from rostra.errors import Unsupported
 
 from ...conftest import Response, World
 
@@ -191,9 +190,3 @@ async def test_a_read_needs_a_leader_unless_it_is_stale(world: World) -> None:
 async def test_older_servers_have_no_queries(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(FreshReads, "wait_for_change", AsyncMock(side_effect=Unsupported("the servers do not know this call yet")))
     assert (await world.get("/v1/query")).status == 501
-
-
-async def test_a_rate_limited_execution_says_when_to_retry(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(QueryClient, "execute", AsyncMock(side_effect=RateLimited(TRY_LATER, retry_after_s=2)))
-    answer = await world.get("/v1/query/q/execute")
-    assert (answer.status, answer.headers.get("retry-after")) == (503, "2")
