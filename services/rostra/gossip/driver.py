@@ -16,6 +16,7 @@ from typing import Final, TypeVar
 
 from rostra.common.accepting import Listener, as_streams
 from rostra.common.port_budgets import budget_of
+from rostra.connecting.streams import write_if_open
 from rostra.gossip.core import Core
 from rostra.gossip.effects import CoreEvent, OpenStream
 from rostra.gossip.swim.admission import Networks
@@ -243,7 +244,5 @@ class Driver:
 
 async def _write(writer: asyncio.StreamWriter, data: bytes) -> None:
     """Raises ``OSError`` if the connection is lost."""
-    if writer.is_closing():  # uvloop would raise RuntimeError
-        raise ConnectionResetError("it closed the connection")
-    writer.write(data)
+    write_if_open(writer, data)
     await writer.drain()
