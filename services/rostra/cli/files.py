@@ -40,8 +40,7 @@ def replacing(path: str) -> Iterator[IO[bytes]]:
             with open(path, "wb") as device:
                 yield device
             return
-        if links_to_standard_output(path):
-            os.chmod(path, FOR_OWNER)
+        if links_to_standard_output(path) and _make_private(path):
             yield sys.stdout.buffer
             sys.stdout.buffer.flush()
             return
@@ -49,6 +48,15 @@ def replacing(path: str) -> Iterator[IO[bytes]]:
             yield file
     except OSError as error:
         raise Unavailable(f"Error writing {path}: {reason_of(error)}") from None
+
+
+def _make_private(path: str) -> bool:
+    """Returns False for a file of another user, as in ``sudo -u app ... > file``."""
+    try:
+        os.chmod(path, FOR_OWNER)
+    except PermissionError:
+        return False
+    return True
 
 
 def links_to_standard_output(path: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -54,4 +55,18 @@ def test_a_link_to_redirected_standard_output_keeps_the_other_output(tmp_path: P
             sink.write(b"secret")
         output.write("\n")
     assert file.read_text() == "TOKEN=secret\n"
+    assert file.stat().st_mode & 0o777 == FOR_OWNER
+
+
+def test_redirected_output_of_another_user_is_replaced_by_a_private_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file, link = tmp_path / "token", tmp_path / "stdout"
+    link.symlink_to(file)
+    with file.open("w+") as output, monkeypatch.context() as patch:
+        patch.setattr("sys.stdout", output)
+        patch.setattr("os.chmod", Mock(side_effect=PermissionError))
+        with replacing(str(link)) as sink:
+            sink.write(b"secret")
+        output.seek(0)
+        assert not output.read()
+    assert file.read_text() == "secret"
     assert file.stat().st_mode & 0o777 == FOR_OWNER
