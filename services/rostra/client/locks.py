@@ -69,7 +69,7 @@ class Lock:
         """How long the holder trusts a renewal. A caller that chose a shorter lock delay relies on the ``ttl`` alone."""
         self._wait = wait
         self._process = 0
-        self._is_in_use = False
+        self._is_entering = False
         self._session = ""
         self._clock = time.monotonic
         self._renewed_at = 0.0
@@ -91,9 +91,9 @@ class Lock:
             await self._is_over.wait()
 
     async def __aenter__(self) -> Self:
-        if self._is_in_use:
+        if self._is_entering or self._holding or self._session:
             raise ClientError(f"{self.key}: this lock is in use: create another one")
-        self._is_in_use = True
+        self._is_entering = True
         if self._is_over.is_set():
             self._is_over = asyncio.Event()  # the last one may belong to another event loop
         self._was_lost = False
@@ -103,6 +103,8 @@ class Lock:
         except BaseException:
             await _finish(self._give_back())
             raise
+        finally:
+            self._is_entering = False
         self._process = os.getpid()
         self._block = _Block()
         self._holding = asyncio.create_task(self._hold(self._block), name=f"lock {self.key}")
@@ -280,7 +282,6 @@ class Lock:
                 await self._sessions.end(session, timeout=LOST_S if self._was_lost else ANSWER_S)
         self._is_over.set()
         self._session, self._entry, self._taking, self._holding = "", None, None, None
-        self._is_in_use = False
 
 
 class Election(Lock):

@@ -113,3 +113,17 @@ async def test_tasks_that_share_a_lock_object_never_hold_it_together(agent: Smal
     await lock.__aexit__(None, None, None)
     async with lock:
         assert lock.is_held
+
+
+async def test_a_lock_can_be_used_again_after_its_cleanup_was_cancelled(keeper: Keeper, client: Client) -> None:
+    lock = client.lock("a")
+    entering = asyncio.create_task(lock.__aenter__())
+    await asyncio.sleep(0)
+    entering.cancel()
+    while not (cleanups := [task for task in asyncio.all_tasks() if "_give_back" in repr(task.get_coro())]):
+        assert not entering.done()
+        await asyncio.sleep(0)
+    cleanups[0].cancel()  # as at the end of asyncio.run
+    await asyncio.wait([entering])
+    async with lock:
+        assert lock.is_held
