@@ -77,7 +77,7 @@ async def _has_successor(agent: Agent, service: Service) -> bool:
 
 
 async def _heartbeats_at_port(agent: Agent, service: Service) -> list[CheckResult]:
-    """A heartbeat counts as critical if any check of its instance is, as before that check's first result."""
+    """A heartbeat counts as critical if any check of its instance is, as before that check's first result, unless all instances are."""
     services = await agent.services()
     own = services.get(service.id, service)  # registration at a gateway replica may have added an address
     place = own.name, own.address, own.port
@@ -85,4 +85,6 @@ async def _heartbeats_at_port(agent: Agent, service: Service) -> list[CheckResul
     checks = [check for check in (await agent.checks()).values() if check.service_id in there]
     unhealthy = {check.service_id for check in checks if check.status == CRITICAL}
     heartbeats = [check for check in checks if check.name == service.checks[0].name]
+    if unhealthy == there:  # waiting would keep nothing in discovery, and would delay a reload that may repair the service
+        return heartbeats
     return [replace(check, status=CRITICAL) if check.service_id in unhealthy else check for check in heartbeats]

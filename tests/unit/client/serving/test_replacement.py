@@ -71,3 +71,14 @@ async def test_a_predecessor_stays_until_the_new_worker_is_healthy_or_it_expires
         await agent.report(NEW.id, PASSING)
     await removing
     assert list(agent.instances) == [NEW.id]
+
+
+async def test_an_unhealthy_worker_waits_only_until_the_new_one_is_registered(agent: TwoWorkers) -> None:
+    await agent.report(OLD.id, CRITICAL)
+    del agent.instances[NEW.id]
+    waiting = asyncio.create_task(replacement.await_successor(agent, OLD, list, asyncio.Event()))
+    await until(lambda: waiting.done() or agent.reads > 1)
+    assert not waiting.done()
+    agent.instances[NEW.id], agent.reads = NEW, 0
+    await until(lambda: waiting.done() or agent.reads > 1)
+    assert waiting.result()
