@@ -58,7 +58,7 @@ def run_update(arguments: Sequence[str]) -> int:
         rule.pop("BindVars", None)
     rule |= _fields(options)
     if options.selector == "" and rule.get("Selector"):
-        complain("Warning: an empty -selector is ignored. To match every login, use -no-merge with -bind-type and -bind-name")
+        complain("Warning: an empty -selector is ignored. To match every login, use -no-merge and repeat all other fields")
     return show(options, BINDING_RULES, found.update(key, rule))
 
 
