@@ -1,5 +1,6 @@
-"""Advice that ends with the restore of a backup."""
+"""Advice that ends with the restore of a backup, or follows a recovery."""
 
+import json
 import re
 import shutil
 from contextlib import closing
@@ -13,7 +14,7 @@ from tests.support.consul import running_consul
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from .cluster import advises, cluster_in, move_away, stop, use_new_directory, zero
+from .cluster import advises, cluster_in, logs, move_away, stop, use_new_directory, zero
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -167,3 +168,26 @@ def test_an_encrypted_backup_is_restored_with_its_key(cluster):
     assert "use rostra snapshot restore -key-file KEY FILE" in refused.text
     server.cli("snapshot", "restore", f"-key-file={key}", str(backup))
     cluster.has_data(server)
+
+
+def test_a_server_with_entries_that_a_recovery_lost_joins_with_an_empty_directory(cluster):
+    servers = survivor, second, third = [cluster.server, cluster.site.machine("second"), cluster.site.machine("third")]
+    for server in servers:
+        server.start(cluster.bootstrap[0], "-bootstrap-expect=3", *(f"-retry-join={each.host}" for each in servers))
+    survivor.serves().cli("kv", "put", "kept", cluster.value)
+    cluster.has_data(*servers)
+    stop(survivor)
+    second.serves().cli("kv", "put", "lost", "by the recovery")
+    second.serves()  # a later write stores the commit index
+    third.kill()
+    stop(second)
+
+    peer = {"id": (survivor.data / "node-id").read_text().strip(), "address": f"{survivor.host}:{survivor.ports.server}"}
+    (survivor.data / "consensus" / "peers.json").write_text(json.dumps([peer]))
+    survivor.start().serves()
+    logs(second.start(), "Stop this server, move its data away, and start it with an empty data directory")
+
+    use_new_directory(second.stop())
+    cluster.has_data(second.start(), survivor)
+    eventually(lambda: survivor.voters() == {"server", "second"}, SOON_S, "both vote")
+    assert second.api.get("/v1/kv/lost?stale").status_code == 404
