@@ -2,10 +2,12 @@
 
 from types import SimpleNamespace
 
+import dns.edns
 import dns.message
 import dns.rcode
 import pytest
 
+from rostra.common.model.consistency import Contact
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import Transport
 from rostra.errors import NoPath
@@ -85,3 +87,15 @@ async def test_only_the_chosen_one_of_many_aliases_is_read(name):
             assert lines(response.answer)[-1].endswith(" A 10.0.0.1")
             chosen.add(response.answer[-1].name)
     assert len(chosen) > 1
+
+
+@pytest.mark.parametrize("has_leader", [True, False])
+@pytest.mark.parametrize("name", ["db.service.far.consul", "moved.service.consul"])
+async def test_an_answer_is_marked_as_stale_only_if_its_datacenter_has_no_leader(name, has_leader):
+    far = catalog_of(FAR)
+    far.contact = Contact(known_leader=has_leader, caught_up=True)
+    datacenters = SimpleNamespace(knows="far".__eq__, reach=lambda _: far)
+    query = dns.message.make_query(name, "A", use_edns=0).to_wire()
+    async with running(catalog_of(HERE), DnsSettings(addresses=(HOST,), port=0), datacenters=datacenters) as agent:
+        response = dns.message.from_wire(await agent.role._responder.answer(query, Transport.TCP, HOST))
+    assert [option.code for option in response.options] == ([] if has_leader else [dns.edns.EDECode.STALE_ANSWER])

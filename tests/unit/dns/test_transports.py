@@ -11,6 +11,7 @@ import ssl
 from collections.abc import Awaitable, Callable
 from ipaddress import IPv4Address
 from pathlib import Path
+from unittest.mock import Mock
 
 import dns.asyncquery
 import dns.flags
@@ -23,12 +24,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
+from rostra.common.listening import Ports
 from rostra.common.model.consistency import Contact
 from rostra.common.model.topics import TopicKind
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.driver import bind_both
 from rostra.dns.role import DnsRole
-from rostra.dns.stream import MAX_WAITING
+from rostra.dns.stream import MAX_WAITING, Connection, Connections
 from rostra.errors import RostraError
 from rostra.views.reader import Reading
 from rostra.views.view import View
@@ -294,6 +296,7 @@ async def test_connections_beyond_the_limit_are_closed_and_the_others_served(sta
         writer.write(frame("n1.node.consul", 7))
         assert (await asyncio.wait_for(read_frame(reader), LIMIT_S)).id == 7
     reader, writer = await asyncio.open_connection(HOST, running.port)
+    writer.write(frame("n1.node.consul", 7))  # an idle connection would be closed too
     assert await closes(reader)
     for _, open_writer in (*pairs, (reader, writer)):
         open_writer.close()
@@ -444,3 +447,23 @@ async def test_each_question_is_a_line_at_level_debug(start: Start, caplog: pyte
         ("n1.node.consul.", "A", "NOERROR", 1, "udp"),
         ("nobody.node.consul.", "AAAA", "NXDOMAIN", 0, "tcp"),
     ]
+
+
+async def test_a_client_that_reads_again_gets_its_responses(start: Start) -> None:
+    running = await start(small_catalog())
+    connection, transport = Connection(running.role._responder, Connections(1, 1)), Mock(asyncio.Transport, is_closing=lambda: False)
+    connection.connection_made(transport)
+    connection.pause_writing()
+    connection.data_received(frame("n1.node.consul", 7))
+    transport.write.assert_not_called()
+    connection.resume_writing()
+    transport.write.assert_called_once()
+    transport.resume_reading.assert_called_once()
+    connection.connection_lost(None)
+
+
+async def test_a_successor_on_a_shared_port_responds_even_if_it_cannot_catch_up(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(Ports, "is_shared", lambda _: True)
+        running = await start(small_catalog(ready=False))
+    assert (await ask(running, "n1.node.consul")).rcode() == dns.rcode.SERVFAIL

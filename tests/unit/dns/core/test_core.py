@@ -16,10 +16,11 @@ import pytest
 
 from rostra.common.model.catalog import Weights
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.dns.core.core import Core
+from rostra.dns.core.answer import Answer
+from rostra.dns.core.core import ROTATION, Core, OutsideName
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import MissingView
-from rostra.dns.core.wire import Transport
+from rostra.dns.core.wire import Transport, parse_request
 
 from ..support import CRITICAL, WARNING, Asker, Catalog, lines, make_instance
 
@@ -269,3 +270,43 @@ def test_the_target_of_an_srv_record_resolves_whatever_the_datacenter_is_named(d
     asker = Asker(catalog, DnsSettings(datacenter=datacenter))
     target = asker.records("web.service.consul", "SRV")[0].split()[-1]
     assert asker.records(target) == [f"{target} A 10.0.0.1"]
+
+
+@pytest.mark.parametrize("qtype", ["A", "SRV"])
+def test_a_cached_answer_keeps_getting_new_orders(qtype: str) -> None:
+    catalog = Catalog()
+    catalog.add(*(make_instance(catalog.node(f"n{i}", f"10.0.0.{i}"), "web") for i in range(6)))
+    core, query = Asker(catalog).core, dns.message.make_query("web.service.consul", qtype).to_wire()
+    assert len({core.respond(query, Transport.TCP, catalog.look) for _ in range(2 * ROTATION)}) > ROTATION
+
+
+def test_all_orders_of_an_answer_count_towards_the_limit_of_the_cache() -> None:
+    catalog = Catalog()
+    catalog.add(*(make_instance(catalog.node(f"n{i}", f"10.0.0.{i}"), "web") for i in range(2)))
+    asker, query = Asker(catalog), dns.message.make_query("web.service.consul", "A")
+    size = len(asker.wire(query))
+    assert asker.core._cache.get(query.to_wire()[2:]).size >= ROTATION * size
+
+
+def test_the_serial_of_a_negative_answer_is_the_index_of_the_last_change() -> None:
+    catalog = Catalog()
+    catalog.add(make_instance(catalog.node("n1"), "web", status=CRITICAL))
+    assert Asker(catalog).ask("web.service.consul").authority[0][0].serial == catalog.index
+
+
+@pytest.mark.parametrize("is_allowed", [False, True])
+@pytest.mark.parametrize("is_desired", [False, True])
+def test_a_recursor_finishes_an_answer_only_if_the_client_may_use_it_and_wants_to(is_allowed: bool, is_desired: bool) -> None:
+    request = parse_request(dns.message.make_query("web.service.consul", "A", flags=dns.flags.RD if is_desired else 0).to_wire())
+    core = Asker(Catalog()).core
+    outcome = core.finish(request, Answer(outside=(b"example",)), Transport.UDP, recursion=is_allowed)
+    assert isinstance(outcome, OutsideName if is_allowed and is_desired else bytes)
+    assert isinstance(core.finish(request, Answer(), Transport.UDP, recursion=is_allowed), bytes)
+
+
+def test_an_alias_is_chosen_by_weight() -> None:
+    catalog = Catalog()
+    for name, weight in (("a", 2), ("b", 1)):
+        catalog.add(make_instance(catalog.node(name, f"{name}.example"), "web", weights=Weights(weight, 1)))
+    core, query = Asker(catalog).core, dns.message.make_query("web.service.consul", "A").to_wire()
+    assert 180 < sum(b"\x01a\x07example" in core.respond(query, Transport.UDP, catalog.look) for _ in range(300)) < 220

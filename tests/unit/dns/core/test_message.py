@@ -210,3 +210,13 @@ def test_only_the_payload_sizes_of_haproxy_get_partial_addresses() -> None:
     asker = Asker(catalog)
     assert [size for size in (512, 1232, 4096, 8192) if is_truncated(asker.ask("web.service.consul", edns=size))] == [1232, 4096]
     assert is_truncated(asker.ask("web.service.consul", edns=8192, want_dnssec=True))
+
+
+def test_a_client_subnet_may_end_within_a_byte(sixty: Catalog) -> None:
+    subnet = dns.edns.ECSOption("192.0.2.0", 23)
+    assert list(Asker(sixty).ask("host-1.node.consul", options=[subnet]).options) == [subnet]
+
+
+def test_haproxy_gets_the_addresses_that_fit_without_tc(sixty: Catalog) -> None:
+    response = Asker(sixty).ask("web.service.consul", edns=512)
+    assert (is_truncated(response), len(lines(response.answer))) == (False, 29)
