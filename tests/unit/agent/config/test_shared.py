@@ -4,10 +4,12 @@ import os
 
 import pytest
 
+from rostra.agent.compose.gateway_settings import gateway_settings
 from rostra.agent.config import load
 from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.agent.config.load import Sources
 from rostra.agent.config.node_review import SERVICES, load_node
+from rostra.common.model.identity import Identity
 from rostra.errors import ConfigError
 
 MACHINE = Machine("host", (InterfaceAddress("eth0", "10.0.0.7", 24),), "eth0")
@@ -132,3 +134,9 @@ def test_a_pipe_is_read_once_for_all_services():
     with open(reader):
         values = node_of(f"-config-format=hcl -config-file=/dev/fd/{reader}").values
     assert (values["server"], values["upstreams.gossip"], values["roles"]) == (True, ("a:8511",), (*SERVICES, "local"))
+
+
+@pytest.mark.parametrize(("flags", "is_optional"), [("", True), ("-http-port=8500", False)])
+def test_the_gateway_needs_an_http_port_that_a_setting_names(flags, is_optional):
+    settings = settings_of("gateway", f"-grpc-port=9502 {flags}")
+    assert gateway_settings(settings, Identity("n1", "the-id", "dc1")).is_http_port_optional is is_optional

@@ -1,0 +1,241 @@
+"""How a process without gossip finds its node, stores it, and follows changes. ``test_identity_rules`` has the decisions alone."""
+
+import asyncio
+from functools import cache
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from rostra.agent.config import load
+from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
+from rostra.agent.layout.identity import NodeIdentity
+from rostra.agent.layout.identity_file import stored_facts
+from rostra.agent.layout.identity_rules import FORGOTTEN_S, RESTART_S, STALE_NAME_S, WAIT_S, NodeFacts
+from rostra.agent.layout.identity_search import ANSWER_S, setup_of
+from rostra.agent.node.sole_roles import SUCCESSOR
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.rpc.health import HealthCheckResponse
+from rostra.common.telemetry import troubles
+from rostra.errors import Conflict, RostraError, Unavailable
+from rostra.v1.gossip_pb2 import GetStatusResponse, ListMembersResponse
+from rostra.v1.processes_pb2 import GetListResponse, ReportResponse
+from tests.support.virtual_time import in_virtual_time
+
+MACHINE = Machine("host", (InterfaceAddress("eth0", "10.0.0.7", 24),), "eth0")
+NODE = Identity("n1", "the-id", "dc1", "10.0.0.1", server=True)
+CONFIGURED = Identity("host", "", "dc1")
+SERVERS = (Member("s1", "10.0.0.2", 8301, {}, MemberStatus.ALIVE, 1),)
+
+
+@cache
+def loaded(role, *flags):
+    return load(["-data-dir=data", "-gossip=gossip", *flags], {}, role=role, machine=MACHINE)
+
+
+def status_of(name=NODE.name, address=NODE.address, cluster="ours"):
+    node = {"name": name, "id": NODE.id, "datacenter": NODE.datacenter}
+    return GetStatusResponse(node=node, advertise_address=address, server=True, pinned_cluster=cluster)
+
+
+class Peer:
+    """A channel to the other services of the node. ``status`` is None while gossip is down."""
+
+    def __init__(self, status):
+        self.status = status
+        self.refused_ids = set()
+        self.role_requests = 0
+
+    def unary_unary(self, path, **_):
+        async def call(request, **_):
+            await asyncio.sleep(0.001)
+            responses = {
+                "GetStatus": self.status,
+                "ListMembers": ListMembersResponse(),
+                "GetList": GetListResponse(new_for_ms=0),
+                "Check": HealthCheckResponse(status=HealthCheckResponse.SERVING),
+            }
+            response = responses[path.rpartition("/")[2]]
+            if response is None:
+                raise Unavailable("gossip is down")
+            return response
+
+        return call
+
+    unary_stream = unary_unary
+
+    def stream_stream(self, path, **_):
+        return lambda requests, **_: SimpleNamespace(read=lambda: self._admit(next(requests).process))
+
+    async def _admit(self, process):
+        self.role_requests += 1
+        if process.id in self.refused_ids:
+            raise Conflict("another process has the role")
+        return ReportResponse()
+
+
+class Process:
+    """A ``NodeIdentity`` with its wiring. ``source`` is the service that it reads from."""
+
+    def __init__(self, folder, role, *flags, stored=None, source="catalog"):
+        self.peer = Peer(status_of())
+        self.file = folder and folder / f"{role}.identity"
+        if stored is not None:
+            self.file.write_bytes(msgspec.json.encode(stored))
+        self.own = SimpleNamespace(id="this", link_failures=0, gossip_heard_at_s=0.0, is_leaving=False)
+        self.wiring = SimpleNamespace(
+            unaddressed=lambda _: self.peer,
+            channel=lambda _: self.peer,
+            channel_at=lambda *_: self.peer,
+            addresses=lambda wanted: [source] if wanted == source else [],
+            is_here=lambda wanted: wanted == role,
+            reconnect=lambda _: None,
+        )
+        self.identity = NodeIdentity(loaded(role, *flags), self.wiring, folder)
+
+    def find(self):
+        return asyncio.create_task(asyncio.wait_for(self.identity.find(lambda: CONFIGURED), 2 * (FORGOTTEN_S + RESTART_S)))
+
+    async def start(self, tokens=None, servers=None, engine=None):
+        await self.find()
+        self.identity.follow(self.own, tokens, servers, engine)
+        running = asyncio.create_task(self.identity.run())
+        assert not await ends(running)
+        return running
+
+
+async def ends(task, within_s=2 * WAIT_S):
+    await asyncio.wait([task], timeout=within_s)
+    if task.done():
+        task.result()
+    return task.done()
+
+
+@pytest.mark.parametrize(("role", "servers"), [("dns", SERVERS), ("local", ())])
+@in_virtual_time
+async def test_a_process_stores_what_its_next_start_needs(tmp_path, role, servers):
+    process = Process(tmp_path, role)
+    await process.start(SimpleNamespace(set_by_api={"dns": "secret"}), SimpleNamespace(living=lambda: SERVERS))
+    stored = stored_facts(process.file)
+    assert stored == NodeFacts(NODE, token_slots=("dns",), servers=servers, cluster="ours", seen_at_s=stored.seen_at_s, writer_id="this")
+    assert process.own.pinned_cluster() == "ours"
+
+
+@pytest.mark.parametrize(("is_leaving", "cluster"), [(False, "ours"), (True, "")])
+@in_virtual_time
+async def test_only_a_process_that_leaves_forgets_its_cluster(tmp_path, is_leaving, cluster):
+    process = Process(tmp_path, "dns")
+    await process.start()
+    process.own.is_leaving = is_leaving
+    await process.identity.stop()
+    assert stored_facts(process.file).cluster == cluster
+
+
+@in_virtual_time
+async def test_a_server_reports_a_lost_log_only_while_it_has_none(tmp_path):
+    process, view = Process(tmp_path, "consensus"), SimpleNamespace(cluster_id="")
+    running = await process.start(engine=SimpleNamespace(view=view))
+    assert [each.kind for each in troubles.present()] == ["log_lost"]
+    assert not stored_facts(process.file).has_log
+    view.cluster_id = "ours"
+    assert not await ends(running)
+    assert troubles.present() == []
+    assert stored_facts(process.file).has_log
+
+
+@pytest.mark.parametrize("status", [status_of(address="10.0.0.9"), status_of(cluster="rebuilt")], ids=["moved", "rebuilt"])
+@in_virtual_time
+async def test_a_process_restarts_when_its_node_has_changed(tmp_path, status):
+    process = Process(tmp_path, "dns")
+    running = await process.start()
+    process.peer.status = status
+    process.own.link_failures += 1
+    assert await ends(running, 2 * STALE_NAME_S)
+    assert process.identity.has_changed
+    assert stored_facts(process.file).cluster == status.pinned_cluster
+
+
+@in_virtual_time
+async def test_a_process_that_has_found_its_node_ignores_the_gossip_of_a_stranger():
+    process = Process(None, "dns")
+    await process.find()
+    process.peer.status.node.id = "another"
+    process.identity.follow(process.own, None, None, None)
+    assert not await ends(asyncio.create_task(process.identity.run()))
+
+
+@pytest.mark.parametrize(("command", "source"), [("dns", "catalog"), ("catalog -observer -consensus=consensus", "consensus")])
+@in_virtual_time
+async def test_a_process_without_data_starts_beside_a_rebuilt_server(tmp_path, command, source):
+    process = Process(tmp_path, *command.split(), stored=NodeFacts(NODE, cluster="former"), source=source)
+    assert (await process.find()).cluster == "ours"
+
+
+@in_virtual_time
+async def test_the_log_of_another_cluster_is_refused_once_the_name_cannot_be_stale(tmp_path):
+    search = Process(tmp_path, "consensus", stored=NodeFacts(NODE, has_log=True, cluster="former")).find()
+    assert not await ends(search, STALE_NAME_S - 1)
+    with pytest.raises(RostraError, match=r"belongs to .* cluster former.*To return to the cluster.*leads to .* cluster ours"):
+        await search
+
+
+@in_virtual_time
+async def test_a_name_that_leads_to_another_node_is_resolved_again():
+    process = Process(None, "dns", "-node=n1")
+    process.peer.status = status_of(name="n2")
+    process.wiring.reconnect = lambda _: process.peer.status.CopyFrom(status_of())
+    assert (await process.find()).identity == NODE
+
+
+@in_virtual_time
+async def test_a_name_that_leads_to_a_node_whose_role_is_taken_is_resolved_again(tmp_path):
+    process = Process(tmp_path, "local")
+    process.peer.refused_ids = {"first", SUCCESSOR}
+    process.wiring.reconnect = lambda _: process.peer.refused_ids.clear()
+    assert await ends(process.find())
+
+
+@in_virtual_time
+async def test_a_first_start_waits_for_no_predecessor(tmp_path):
+    process = Process(tmp_path, "local")
+    process.peer.refused_ids = {SUCCESSOR}
+    assert await ends(process.find())
+
+
+@pytest.mark.parametrize("has_older_data", [False, True])
+@in_virtual_time
+async def test_a_process_waits_for_its_role_and_with_older_data_for_the_return_of_the_other(tmp_path, has_older_data):
+    process = Process(tmp_path, "local", stored=NodeFacts(NODE, writer_id="former") if has_older_data else None)
+    process.peer.refused_ids = {"first", SUCCESSOR}
+    search = process.find()
+    assert not await ends(search, FORGOTTEN_S + 1)
+    assert process.peer.role_requests < 2 * FORGOTTEN_S / ANSWER_S
+    process.peer.refused_ids.clear()
+    assert await ends(search) is not has_older_data
+    assert await ends(search, RESTART_S)
+
+
+@pytest.mark.parametrize(
+    ("command", "stored", "identity"),
+    [
+        ("local", NodeFacts(NODE), NODE),
+        ("local -node=n2", NodeFacts(NODE), None),
+        ("local -catalog=catalog", None, None),
+        ("dns -catalog=catalog", None, CONFIGURED),
+        ("dns -catalog=catalog -hcl=acl{enabled=true}", None, None),
+    ],
+)
+@in_virtual_time
+async def test_a_start_without_gossip_needs_stored_facts_or_only_reads_from_a_given_catalog(tmp_path, command, stored, identity):
+    process = Process(tmp_path if stored else None, *command.split(), stored=stored)
+    process.peer.status = None
+    search = process.find()
+    assert (search.result().identity if await ends(search) else None) == identity
+    assert process.identity.is_provisional is (identity is CONFIGURED)
+
+
+def test_only_consensus_in_development_mode_would_lose_its_log_in_a_restart():
+    assert setup_of(loaded("consensus", "-dev")).has_log_in_memory
+    assert not setup_of(loaded("consensus")).has_log_in_memory
+    assert not setup_of(loaded("dns", "-dev", "-catalog=catalog")).has_log_in_memory
