@@ -280,3 +280,14 @@ async def test_an_invitation_with_a_policy_returns_after_a_loss_and_needs_level_
     new.level = 5
     await new.restore(file)
     assert new.access.tokens.get("invitation").offered_policies == (Link("web"),)
+
+
+async def test_a_role_that_no_token_has_keeps_a_denying_policy_that_is_newer_than_the_backup() -> None:
+    cluster = Cluster("a")
+    cluster.policy("p")
+    cluster.role("r", "p")
+    file = cluster.backup()
+    TAKINGS["a new policy denies"](cluster)
+    await cluster.restore(file)
+    cluster.token("t", roles=["r"])
+    assert 'operator = "deny"' in cluster.rules("t")

@@ -86,3 +86,9 @@ def test_the_command_survives_its_message_and_needs_level_2() -> None:
 def test_what_is_no_coordinate_is_refused(bad: Coordinate) -> None:
     with pytest.raises(BadRequest, match="incompatible coordinate"):
         check_command(CoordinateUpdate("ext", bad))
+
+
+def test_only_nodes_with_a_coordinate_are_listed() -> None:
+    book = with_one()
+    book.register("other")
+    assert dict(book.state.store.coordinates) == {"ext": HERE}

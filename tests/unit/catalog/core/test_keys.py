@@ -205,3 +205,15 @@ def test_a_session_needs_its_node_and_a_new_id(book) -> None:
     assert str(book.refusal(session(ID_3, "ghost"))) == "Missing node registration"
     assert isinstance(book.refusal(session(ID_1)), BadRequest)
     book.ok(DestroySession(ID_3))
+
+
+def test_a_delayed_lock_says_when_to_retry() -> None:
+    book = Book()
+    book.register("a")
+    book.register("b")
+    book.ok(session(ID_1, lock_delay_ns=5 * 10**9))
+    book.ok(session(ID_2, "b"))
+    book.ok(op("lock", b"held", session=ID_1))
+    book.deregister("a")
+    book.later_s = 2
+    assert book.refusal(op("lock", b"held", session=ID_2)).retry_after_s == 3

@@ -331,3 +331,23 @@ def test_disabling_keeps_the_keys_of_another_prefix_that_were_removed_with_its_o
     assert values(book, b"c/a") == [None, b"kept"]
     assert b"SECRET" not in save(book.state)
     assert load(save(book.state)).store.history.size == book.state.store.history.size
+
+
+def test_a_full_history_drops_only_its_oldest_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(key_history, "MAX_BYTES", 8 * (key_history.OVERHEAD + len(b"c/0")))
+    monkeypatch.setattr(key_history, "SWEPT_CHUNKS", 0)
+    book = enabled()
+    book.ok(HistoryChange(ENABLE, b"d/", 2))
+    indexes = [put(book, b"c/%d" % number, b"") for number in range(8)]
+    indexes.append(put(book, b"d/0", b""))
+    assert [change.made.index for _, change in book.state.store.history.capture()] == indexes[2:]
+
+
+def test_keys_that_were_removed_together_keep_their_versions_when_one_returns(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(key_history, "FEW", 0)
+    book = enabled()
+    put(book, b"c/a", b"a")
+    put(book, b"c/b", b"b")
+    book.ok(op("delete-tree", b"c/"))
+    put(book, b"c/b", b"new")
+    assert (values(book, b"c/a"), values(book, b"c/b")) == ([None, b"a"], [b"new", None, b"b"])

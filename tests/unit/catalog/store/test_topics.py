@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from rostra.catalog.store.key_groups import MAX_TUPLE
 from rostra.catalog.store.topic_indexes import TopicIndexes
+from rostra.catalog.store.topic_types import topic_entry
 from rostra.common.model.catalog import HealthStatus, ServiceInstance, ServiceSummary
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 
@@ -102,3 +104,21 @@ def test_forgotten_topics_changed_at_the_floor_at_the_latest() -> None:
     assert topics.of(topic(TopicKind.NODE, "n2")) == 2
     assert topics.of(topic(TopicKind.NODE, "n5")) == 5
     assert topics.of(topic(TopicKind.NODE, "living")) == 1
+
+
+def test_an_instance_leaves_a_large_service() -> None:
+    book = Book()
+    for number in range(MAX_TUPLE + 1):
+        book.register("a", service=service("web", f"web-{number}"))
+    book.deregister("a", "web-0")
+    assert book.state.store.count_instances("web") == MAX_TUPLE
+
+
+def test_a_renamed_service_touches_its_address(book: Book) -> None:
+    book.register("a", service=service("old", "id", address="10.0.0.9"))
+    assert topic(TopicKind.ADDRESS, "10.0.0.9") in book.register("a", service=service("new", "id", address="10.0.0.9")).touched
+
+
+def test_the_single_entries_of_a_node_are_those_of_its_whole_topic(book: Book) -> None:
+    whole = book.topic(TopicKind.NODE, "a")
+    assert {key: topic_entry(book.state.store, topic(TopicKind.NODE, "a"), key, 1).value for key in whole} == whole
