@@ -48,7 +48,17 @@ from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.members import Member
 from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
-from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, keys_topic
+from rostra.common.model.topics import (
+    ANY_CHECKS,
+    NODES,
+    QUERIES_TOPIC,
+    SERVICES,
+    SERVICES_WITH_INSTANCES,
+    SESSIONS_TOPIC,
+    Topic,
+    TopicKind,
+    keys_topic,
+)
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.errors import BadRequest, RostraError
@@ -56,7 +66,7 @@ from rostra.v1 import common_pb2, console_pb2, console_pb2_grpc
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_UNKNOWN
 from rostra.v1.console_pb2_grpc import ConsoleServiceStub
 
-HEALTH: Final = (NODES, SERVICES, ANY_CHECKS)
+HEALTH: Final = (NODES, SERVICES, SERVICES_WITH_INSTANCES, ANY_CHECKS)
 """One of these topics changes whenever the health of a service or node does."""
 CHANGES: Final = (*HEALTH, keys_topic(b""))
 """One of these topics changes whenever there is something new to show. Their index, unlike that of the latest changes, is the same on all
@@ -84,7 +94,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
 
     @in_any_datacenter(ConsoleServiceStub)
     async def GetOverview(self, request: console_pb2.GetOverviewRequest, context: Any) -> console_pb2.GetOverviewResponse:
-        meta, caller = await self._read(request.header, request.read, HEALTH)
+        meta, caller = await self._read(request.header, request.read, CHANGES)
         rows, problems = self._kept.of(caller, time.monotonic()), Problems()
         services = await rows.services()
         async for service in in_slices(services, await begin_request()):
@@ -195,7 +205,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
 
     @in_any_datacenter(ConsoleServiceStub)
     async def CountUnrunChecks(self, request: console_pb2.CountUnrunChecksRequest, context: Any) -> console_pb2.CountUnrunChecksResponse:
-        meta, caller = await self._read(request.header, request.read, HEALTH)
+        meta, caller = await self._read(request.header, request.read, (*HEALTH, SESSIONS_TOPIC))
         answer = await self.unrun.count(caller, with_replicas=caller.permissions.allows(Resource.OPERATOR, Level.READ))
         if (answer.agentless.gateways == GATEWAY_PRESENCE_UNKNOWN or self._heartbeats.is_refused) and not self._leader.is_here:
             with suppress(RostraError):  # with ACLs but no certificates, the leader responds only to the caller's token
@@ -225,7 +235,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     @in_any_datacenter(ConsoleServiceStub)
     async def Find(self, request: console_pb2.FindRequest, context: Any) -> console_pb2.FindResponse:
         finder = Finder(request.query, request.limit)
-        meta, caller = await self._read(request.header, request.read, HEALTH)
+        meta, caller = await self._read(request.header, request.read, (*CHANGES, QUERIES_TOPIC))
         hits = await search(finder, self._state.store, caller, self._kept.of(caller, time.monotonic()), partial(lists_key, caller))
         hides = _hides_keys(caller)
         too_many = not hides and has_too_many_keys(self._state.store)

@@ -311,3 +311,22 @@ async def test_among_too_many_keys_find_uses_the_prefix_as_written_and_in_lower_
     for key in (b"A", b"Shop/a", b"shop/b"):
         await world.role.writes.write(KeyOperation(KeyVerb.SET, key))
     assert [hit.name for hit in (await world.console.find("Shop/")).hits] == ["Shop/a", "shop/b"]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("method", "arguments", "command"),
+    [
+        ("find", ("web", 10), Registration(instance(1).node, service=Service("web-1", "web", tags=("eu",), port=81))),
+        ("find", ("web", 10), op("set", b"web", b"x")),
+        ("find", ("web", 10), SetQuery(PreparedQuery(f"{QUERY}1", "web", service=ServiceQuery("web")), create=True)),
+        ("get_overview", (), op("set", b"web", b"x")),
+        ("count_unrun_checks", (), session(SESSION, "n1")),
+    ],
+)
+async def test_the_index_of_a_list_rises_with_every_record_that_it_shows(world, method, arguments, command):
+    await world.client.register(instance(1))
+    read = getattr(world.console, method)
+    before = await read(*arguments)
+    await world.role.writes.write(command)
+    assert (await read(*arguments)).meta.index > before.meta.index
