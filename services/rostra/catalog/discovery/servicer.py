@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.discovery import reads as queries
@@ -30,7 +32,7 @@ from rostra.common.filters import CHECK, SERVICE, SUMMARY, Predicate, Schema, co
 from rostra.common.filters.events import check_event
 from rostra.common.model.access_rules import is_uuid
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.events import encode_event
+from rostra.common.model.events import VERSION, encode_event
 from rostra.common.model.members import Member
 from rostra.common.model.proto import (
     autopilot_change_from_proto,
@@ -204,7 +206,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
 
     @in_any_datacenter(CatalogServiceStub)
     async def FireEvent(self, request: catalog_pb2.FireEventRequest, context: Any) -> catalog_pb2.FireEventResponse:
-        event = event_from_proto(request.event)
+        event = replace(event_from_proto(request.event), version=VERSION)
         check_event(event)
         with self._audit.record(Change("fire", "event", event.name), request.header.request_id) as recording:
             (await self._reads.caller_despite_outage(request.header)).require(Resource.EVENT, Level.WRITE, event.name)

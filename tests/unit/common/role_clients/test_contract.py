@@ -285,3 +285,10 @@ async def test_lists_of_members_may_be_larger_than_a_message(world: World, monke
     assert [name[:6] for name in await world.gossip.list_coordinates()] == names
     assert [member.name for member in (await world.gossip.list_members(name=names[7]))[0]] == [names[7]]
     assert len(await world.gossip.list_coordinates(name=f"{names[7]}{'x' * 500}")) == 1
+
+
+async def test_the_version_of_a_fired_event_is_ignored(world: World) -> None:
+    async with contextlib.aclosing(world.events.watch_events("versioned")) as events:
+        await anext(events)
+        await world.catalog.fire_event(Event(str(uuid.uuid4()), "versioned", version=7))
+        assert [each.version for each in await asyncio.wait_for(anext(events), LIMIT_S)] == [1]
