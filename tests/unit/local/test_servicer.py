@@ -70,3 +70,13 @@ async def test_one_that_is_refused_takes_none_of_those_with_it_that_came_at_the_
         )
         assert [type(outcome).__name__ for outcome in outcomes] == ["RegisterServiceResponse", "BadRequest", "RegisterServiceResponse"]
         assert list(life.driver.state.services()) == ["first", "last"]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("weights", "kept"), [({}, (1, 1)), ({"passing": 70_000}, (1, 1)), ({"passing": 65_535}, (65_535, 0))])
+async def test_a_service_has_the_weights_that_the_catalog_stores(tmp_path: Path, weights: dict[str, int], kept: tuple[int, int]) -> None:
+    async with living(tmp_path) as life:
+        servicer = door(life.driver)
+        await servicer.RegisterService(service(weights=weights), None)
+        (listed,) = (await servicer.ListLocalServices(agent_pb2.ListLocalServicesRequest(), None)).services
+        assert (listed.weights.passing, listed.weights.warning) == kept

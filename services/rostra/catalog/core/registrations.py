@@ -30,7 +30,7 @@ from rostra.common.model.catalog import (
     Weights,
 )
 from rostra.common.model.check_kinds import CHECK_KINDS
-from rostra.common.model.rules import MAX_WEIGHT
+from rostra.common.model.rules import are_valid_weights
 from rostra.common.model.topics import SEPARATOR
 from rostra.errors import BadRequest, Conflict, NotFound
 
@@ -101,7 +101,7 @@ def register_service(store: Store, index: int, node: str, service: Service) -> N
     _require_name(service.name, "Must provide service name with ID", "Service.Service")
     _require_name(service.id, "Must provide service ID", "Service.ID")
     key = (node, fold(service.id))
-    if not _is_sensible(service.weights):
+    if not are_valid_weights(service.weights):
         service = replace(service, weights=Weights())
     old = store.services.get(key)
     if old is None or not _same(old, service):
@@ -183,11 +183,6 @@ def check_type(definition: CheckDefinition) -> str:
 def _same(old: Node | Service | Check, new: Node | Service | Check) -> bool:
     """Whether the records are equal, except for their indexes."""
     return replace(new, create_index=old.create_index, modify_index=old.modify_index) == old
-
-
-def _is_sensible(weights: Weights) -> bool:
-    """Whether the weights are within Consul's limits. If not, the default weights apply."""
-    return 1 <= weights.passing <= MAX_WEIGHT and 0 <= weights.warning <= MAX_WEIGHT
 
 
 def _require_name(name: str, message: str, field: str) -> None:

@@ -9,10 +9,10 @@ from typing import Final
 
 from msgspec.structs import astuple, replace
 
-from rostra.common.model.catalog import SERF_HEALTH, Check, CheckDefinition, Service, ServiceAddress, maintenance_check_id
+from rostra.common.model.catalog import SERF_HEALTH, Check, CheckDefinition, Service, ServiceAddress, Weights, maintenance_check_id
 from rostra.common.model.check_kinds import CHECK_KINDS, CheckKind
 from rostra.common.model.proxies import with_upstream_types
-from rostra.common.model.rules import check_service_and_checks, has_foreign_id
+from rostra.common.model.rules import are_valid_weights, check_service_and_checks, has_foreign_id
 from rostra.common.model.runners import RUN_KINDS
 from rostra.errors import NO_TTL, BadRequest, NotFound, NoTtl
 
@@ -40,6 +40,8 @@ def accepted_service(node: str, service: Service, checks: Sequence[Check]) -> tu
         raise BadRequest("Missing service name", field="Name")
     named = [check if check.type == STATED else validated(check) for check in name_checks(service, checks)]
     service = with_tagged_addresses(with_upstream_types(service))
+    if not are_valid_weights(service.weights):
+        service = replace(service, weights=Weights())
     check_service_and_checks(node, service, named)
     check_size(service, named, MAX_OUTPUT_BYTES)
     return service, named

@@ -27,6 +27,7 @@ from rostra.common.model.catalog import (
     Node,
     Registration,
     Service,
+    Weights,
     default_port,
 )
 from rostra.common.model.coordinates import DIMENSIONS
@@ -67,6 +68,11 @@ def check_registration(registration: Registration) -> None:
     check_locality(node.locality, "Locality")
     _check_node_meta(node)
     check_service_and_checks(node.name, registration.service, registration.checks)
+
+
+def are_valid_weights(weights: Weights) -> bool:
+    """Whether the weights are within Consul's limits. If not, the default weights apply."""
+    return 1 <= weights.passing <= MAX_WEIGHT and 0 <= weights.warning <= MAX_WEIGHT
 
 
 def check_service_and_checks(node: str, service: Service | None, checks: Iterable[Check]) -> None:
