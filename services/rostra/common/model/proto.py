@@ -187,6 +187,8 @@ def service_from_proto(message: catalog_pb2.Service) -> Service:
     )
 
 
+_MAX_MS: Final = 2**64 - 1
+"""The largest value of a field. Converted to seconds and back, it is rounded up."""
 _DEFINITION_NAMES: Final = tuple(name[:-2] + "_ms" if name.endswith("_s") else name for name in CheckDefinition.__struct_fields__)
 """The names of the fields in the contract. If a field is missing there, its conversion fails, so no field is lost in silence. All
 defaults are empty on both sides, so only the few fields with a value are converted."""
@@ -209,7 +211,7 @@ def _fill_definition(message: catalog_pb2.CheckDefinition, definition: CheckDefi
             for header, texts in value.items():
                 message.header[header].values.extend(texts)
         else:
-            setattr(message, name, round(value * 1000) if name.endswith("_ms") else value)
+            setattr(message, name, min(round(value * 1000), _MAX_MS) if name.endswith("_ms") else value)
 
 
 def definition_from_proto(message: catalog_pb2.CheckDefinition) -> CheckDefinition:

@@ -182,3 +182,9 @@ async def test_what_the_leader_has_just_confirmed_is_not_old(near: World) -> Non
     await near.until(lambda: near.role.leadership.contact(0).last_contact_ms > 1)
     assert (await near.keys.get([b"k"], Consistency.STALE)).meta.last_contact_ms > 1
     assert (await near.keys.get([b"k", b"l"])).meta.last_contact_ms == 0
+
+
+async def test_a_check_is_deleted_whatever_durations_the_operation_has(world: World) -> None:
+    check = {"node": "a", "check_id": "c", "definition": {"interval_ms": 2**64 - 1}}
+    request = keys_pb2.TransactRequest(transaction={"operations": [{"check": {"verb": "CATALOG_VERB_DELETE", "check": check}}]})
+    assert not (await KeyValueServiceStub(world.channel).Transact(request)).result.errors
