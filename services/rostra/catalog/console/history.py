@@ -120,5 +120,6 @@ class ServiceHistory:
 
 
 def _step_to_proto(step: Step) -> console_pb2.HistoryStep:
-    counts = {state.name.lower(): step.counts[state] for state in State}
+    """A count is negative if the caller sees only some changes of a node, because its name has changed letter case."""
+    counts = {state.name.lower(): max(0, step.counts[state]) for state in State}
     return console_pb2.HistoryStep(time_ms=step.time_ms, instances=console_pb2.StateCounts(**counts))

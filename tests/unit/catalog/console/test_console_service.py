@@ -330,3 +330,15 @@ async def test_the_index_of_a_list_rises_with_every_record_that_it_shows(world, 
     before = await read(*arguments)
     await world.role.writes.write(command)
     assert (await read(*arguments)).meta.index > before.meta.index
+
+
+@pytest.mark.ci
+async def test_a_history_is_shown_if_the_token_may_read_only_an_earlier_spelling_of_a_node(
+    guarded: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(console_servicer, "now_ms", lambda: 1000)
+    for registration in (instance(7), instance(7, CRITICAL), Registration(Node("N7", "10.0.0.77"))):
+        await guarded.role.writes.write(registration)
+    with acting_for(await token(guarded, 'node "n7" { policy = "read" } service "web" { policy = "read" }')):
+        history = await guarded.console.get_service_history(console_pb2.GetServiceHistoryRequest(service="web"))
+    assert history.steps[-1].instances == console_pb2.StateCounts()
