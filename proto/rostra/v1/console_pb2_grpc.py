@@ -34,7 +34,7 @@ class ConsoleServiceStub(object):
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
-    All reads accept a wait_index. They then block until something in the list may have changed.
+    All reads accept a wait_index. They then block until something in the list may have changed. Key writes do not wake GetOverview.
     """
 
     def __init__(self, channel):
@@ -99,7 +99,7 @@ class ConsoleServiceServicer(object):
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
-    All reads accept a wait_index. They then block until something in the list may have changed.
+    All reads accept a wait_index. They then block until something in the list may have changed. Key writes do not wake GetOverview.
     """
 
     def GetOverview(self, request, context):
@@ -237,7 +237,7 @@ class ConsoleService(object):
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
-    All reads accept a wait_index. They then block until something in the list may have changed.
+    All reads accept a wait_index. They then block until something in the list may have changed. Key writes do not wake GetOverview.
     """
 
     @staticmethod

@@ -94,7 +94,8 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
 
     @in_any_datacenter(ConsoleServiceStub)
     async def GetOverview(self, request: console_pb2.GetOverviewRequest, context: Any) -> console_pb2.GetOverviewResponse:
-        meta, caller = await self._read(request.header, request.read, CHANGES)
+        # Not CHANGES: steady key writes would make every open console scan all services and nodes four times a second.
+        meta, caller = await self._read(request.header, request.read, HEALTH)
         rows, problems = self._kept.of(caller, time.monotonic()), Problems()
         services = await rows.services()
         async for service in in_slices(services, await begin_request()):

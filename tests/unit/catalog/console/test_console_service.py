@@ -320,7 +320,6 @@ async def test_among_too_many_keys_find_uses_the_prefix_as_written_and_in_lower_
         ("find", ("web", 10), Registration(instance(1).node, service=Service("web-1", "web", tags=("eu",), port=81))),
         ("find", ("web", 10), op("set", b"web", b"x")),
         ("find", ("web", 10), SetQuery(PreparedQuery(f"{QUERY}1", "web", service=ServiceQuery("web")), create=True)),
-        ("get_overview", (), op("set", b"web", b"x")),
         ("count_unrun_checks", (), session(SESSION, "n1")),
     ],
 )
@@ -342,3 +341,13 @@ async def test_a_history_is_shown_if_the_token_may_read_only_an_earlier_spelling
     with acting_for(await token(guarded, 'node "n7" { policy = "read" } service "web" { policy = "read" }')):
         history = await guarded.console.get_service_history(console_pb2.GetServiceHistoryRequest(service="web"))
     assert history.steps[-1].instances == console_pb2.StateCounts()
+
+
+@pytest.mark.ci
+async def test_the_overview_shows_a_key_write_but_is_not_woken_by_it(world: World) -> None:
+    await world.client.register(instance(1))
+    before = await world.console.get_overview()
+    await world.role.writes.write(op("set", b"web", b"x"))
+    after = await world.console.get_overview()
+    assert after.changes != before.changes
+    assert after.meta.index == before.meta.index
