@@ -10,9 +10,8 @@ from rostra.common.late_writes import LateWrites
 from rostra.common.model.catalog import HealthStatus
 from rostra.local.ttl_states import TtlStates
 
-pytestmark = pytest.mark.ci
 
-
+@pytest.mark.ci
 async def test_heartbeats_do_not_wait_for_a_stalled_disk_and_the_last_state_wins(tmp_path):
     writes, thawed = LateWrites(), threading.Event()
     states = TtlStates(tmp_path, schedule=writes.schedule)

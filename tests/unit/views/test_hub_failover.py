@@ -25,8 +25,6 @@ from tests.support.waiting import until
 from .conftest import World, subscribed
 from .fake_catalog import IDENTITY, FakeCluster, service_topic
 
-pytestmark = pytest.mark.ci
-
 WEB = service_topic("web")
 LONG_BEFORE_S = 20.0
 DEFAULT, STALE = Consistency.DEFAULT, Consistency.STALE
@@ -37,6 +35,7 @@ async def settled(hub: Hub) -> None:
     await until(lambda: hub.stats()["views"]["topics"] == hub.stats()["views"]["live_topics"])
 
 
+@pytest.mark.ci
 async def test_after_a_break_the_views_are_resumed_without_a_new_snapshot(world: World) -> None:
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")
@@ -53,6 +52,7 @@ async def test_after_a_break_the_views_are_resumed_without_a_new_snapshot(world:
     assert (len(view), view.index, catalog.snapshots) == (2, index, snapshots)
 
 
+@pytest.mark.ci
 async def test_a_gap_that_the_ring_does_not_bridge_is_closed_by_a_snapshot(world: World) -> None:
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")
@@ -68,6 +68,7 @@ async def test_a_gap_that_the_ring_does_not_bridge_is_closed_by_a_snapshot(world
     assert [entry.key for entry in view.entries()] == ["n2\0web"]
 
 
+@pytest.mark.ci
 async def test_a_hub_whose_catalog_dies_moves_to_another_at_once(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
@@ -108,6 +109,7 @@ async def test_a_view_never_goes_back_on_a_catalog_that_lags_and_a_default_read_
     assert len(view) == 3
 
 
+@pytest.mark.ci
 async def test_a_barrier_of_the_old_stream_does_not_vouch_for_the_new_one(world: World) -> None:
     catalog = await world.add_catalog()
     await world.add_catalog()
@@ -123,6 +125,7 @@ async def test_a_barrier_of_the_old_stream_does_not_vouch_for_the_new_one(world:
     assert hub.peek([NODES], barrier) is None
 
 
+@pytest.mark.ci
 async def test_reads_under_way_are_asked_again_of_the_next_catalog(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
@@ -136,6 +139,7 @@ async def test_reads_under_way_are_asked_again_of_the_next_catalog(world: World)
     assert len(second.barriers) == 1
 
 
+@pytest.mark.ci
 async def test_a_catalog_that_is_cut_off_from_the_leader_is_left_for_one_that_is_not(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
@@ -146,6 +150,7 @@ async def test_a_catalog_that_is_cut_off_from_the_leader_is_left_for_one_that_is
     assert second.watched
 
 
+@pytest.mark.ci
 async def test_a_catalog_that_falls_silent_is_taken_for_dead(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
@@ -156,6 +161,7 @@ async def test_a_catalog_that_falls_silent_is_taken_for_dead(world: World) -> No
     await until(lambda: not first.watched)
 
 
+@pytest.mark.ci
 async def test_who_waits_for_a_catalog_that_hangs_has_the_answer_of_another(world: World) -> None:
     """It breaks no connection and refuses nothing; the other limits are far away. How soon, ``test_failover`` says."""
     await world.add_catalog()
@@ -171,6 +177,7 @@ async def test_who_waits_for_a_catalog_that_hangs_has_the_answer_of_another(worl
     assert (bool(second.watched), moves.get() > before) == (True, True)
 
 
+@pytest.mark.ci
 async def test_a_write_that_a_hanging_catalog_took_is_done_by_another_and_once(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
@@ -186,6 +193,7 @@ async def test_a_write_that_a_hanging_catalog_took_is_done_by_another_and_once(w
     assert len(second.request_ids) == 1
 
 
+@pytest.mark.ci
 async def test_a_catalog_that_says_it_still_looks_for_a_leader_keeps_those_who_wait(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
@@ -202,6 +210,7 @@ async def test_a_catalog_that_says_it_still_looks_for_a_leader_keeps_those_who_w
     assert hub.stats()["views"]["reconnects"] == "0"
 
 
+@pytest.mark.ci
 async def test_without_a_stream_no_leader_is_known_and_the_last_contact_grows(world: World) -> None:
     catalog = await world.add_catalog()
     hub = await world.add_hub()
@@ -213,6 +222,7 @@ async def test_without_a_stream_no_leader_is_known_and_the_last_contact_grows(wo
     assert len((await hub.read([NODES, SERVICES], STALE)).views) == 2
 
 
+@pytest.mark.ci
 async def test_a_server_is_found_to_have_a_shorter_log_without_any_read(world: World) -> None:
     catalog = await world.add_catalog()
     kept = world.cluster.register("n1", "web")
@@ -226,6 +236,7 @@ async def test_a_server_is_found_to_have_a_shorter_log_without_any_read(world: W
     assert [entry.key for entry in view.entries()] == ["n1\0web"]
 
 
+@pytest.mark.ci
 async def test_a_new_cluster_replaces_the_views_whatever_their_index(world: World) -> None:
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")
@@ -242,6 +253,7 @@ async def test_a_new_cluster_replaces_the_views_whatever_their_index(world: Worl
     assert view.index == 2
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("turns", range(12))
 async def test_a_hub_that_is_stopped_at_the_moment_its_stream_breaks_does_stop(world: World, turns: int) -> None:
     catalog = await world.add_catalog()
@@ -283,6 +295,7 @@ async def hub_on(world: World, hold_s: float = 60.0, population: int = 0) -> Asy
         await asyncio.wait([running])
 
 
+@pytest.mark.ci
 async def test_a_hub_moves_to_a_catalog_that_came_with_its_views_resumed_and_its_writes(world: World) -> None:
     first = await world.add_catalog()
     world.cluster.register("n1", "web")
@@ -300,6 +313,7 @@ async def test_a_hub_moves_to_a_catalog_that_came_with_its_views_resumed_and_its
         await hub.write(Deregistration("none"))
 
 
+@pytest.mark.ci
 async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follows_it_without_a_gap(world: World) -> None:
     for _ in range(3):
         await world.add_catalog()
@@ -329,6 +343,7 @@ async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follow
     )
 
 
+@pytest.mark.ci
 async def test_a_hub_of_a_large_fleet_stays_where_it_is_and_one_whose_leader_dies_goes_on_without(world: World) -> None:
     for _ in range(2):
         await world.add_catalog()
@@ -348,6 +363,7 @@ async def test_a_hub_of_a_large_fleet_stays_where_it_is_and_one_whose_leader_die
         await until(lambda: not leader.watched)
 
 
+@pytest.mark.ci
 async def test_a_hub_that_finds_no_server_says_where_it_looked(world: World) -> None:
     async with hub_on(world, hold_s=0.1) as hub:
         with pytest.raises(NoServers) as refused:
@@ -356,6 +372,7 @@ async def test_a_hub_that_finds_no_server_says_where_it_looked(world: World) -> 
         assert str(refused.value) == "No known servers (tried 10.0.0.1:8301)"
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_failed_barrier_is_sent_again_although_its_timer_is_rounded_down(monkeypatch: pytest.MonkeyPatch) -> None:
     """The timers of uvloop can fire half a millisecond early."""
@@ -376,6 +393,7 @@ async def test_a_failed_barrier_is_sent_again_although_its_timer_is_rounded_down
     await world.close()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("hung", [0, 1])
 @in_virtual_time
 async def test_a_preferred_server_that_was_tried_during_an_election_stays_usable(hung: int, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -21,8 +21,6 @@ from tests.support.virtual_time import in_virtual_time
 from ..conftest import stop
 from ..two_datacenters import COPYING, OTHER, two_datacenters
 
-pytestmark = pytest.mark.ci
-
 CAUSES = {
     "the replication token is deleted": lambda both: both.delete(COPYING),
     "the link is cut": lambda both: [server.hang() for server in both.east],
@@ -42,6 +40,7 @@ async def never(condition, seconds) -> None:
         await asyncio.sleep(0.25)
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_an_idle_datacenter_and_a_new_leader_have_no_trouble() -> None:
     async with two_datacenters(east=1, west=2) as both:
@@ -52,6 +51,7 @@ async def test_an_idle_datacenter_and_a_new_leader_have_no_trouble() -> None:
         await never(lambda: any(map(trouble_of, both.west)), 2 * FRESH_S)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("cause", CAUSES)
 @in_virtual_time
 async def test_every_server_reports_stale_copies_whatever_the_cause(cause) -> None:
@@ -70,6 +70,7 @@ async def test_every_server_reports_stale_copies_whatever_the_cause(cause) -> No
         await leader.until(lambda: not any(map(trouble_of, both.west)), 15.0)
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_the_trouble_and_the_last_success_outlast_a_leader_and_a_restart() -> None:
     async with two_datacenters(east=1, west=2) as both:
@@ -91,6 +92,7 @@ async def test_the_trouble_and_the_last_success_outlast_a_leader_and_a_restart()
         assert "since this server started" in trouble_of(new).details
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("age_s", "is_stale"), [(1, False), (60, True)])
 @in_virtual_time
 async def test_a_leader_of_version_0_4_tells_only_the_date(age_s, is_stale) -> None:
@@ -103,6 +105,7 @@ async def test_a_leader_of_version_0_4_tells_only_the_date(age_s, is_stale) -> N
         assert bool(trouble_of(both.west[1])) is is_stale
 
 
+@pytest.mark.ci
 def test_a_server_that_has_just_started_waits_for_a_proof_only_briefly_and_not_after_a_failure() -> None:
     age = CopyAge(100.0)
     assert (age.is_stale(100.0), age.is_stale(100.0 + FIRST_PROOF_S), age.age_s(100.0)) == (False, True, None)
@@ -114,7 +117,7 @@ def test_a_server_that_has_just_started_waits_for_a_proof_only_briefly_and_not_a
     assert (age.is_stale(101.0 + FRESH_S), age.is_stale(102.0 + FRESH_S)) == (False, True)
 
 
-@pytest.mark.parametrize("fault", ["lose_leader", "lose_log"])
+@pytest.mark.parametrize("fault", ["lose_leader", pytest.param("lose_log", marks=pytest.mark.ci)])
 @in_virtual_time
 async def test_a_server_that_the_leader_does_not_confirm_ends_the_stream_without_a_heartbeat(fault) -> None:
     async with two_datacenters(east=1) as both:
@@ -127,6 +130,7 @@ async def test_a_server_that_the_leader_does_not_confirm_ends_the_stream_without
         assert isinstance(error_from_rpc(ended.value), NoLeader)
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_an_outage_is_logged_once_although_each_server_fails_in_other_words(caplog) -> None:
     async with two_datacenters(east=1, west=1) as both:

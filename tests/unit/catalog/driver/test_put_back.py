@@ -19,8 +19,6 @@ from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..helpers import registration
 
-pytestmark = pytest.mark.ci
-
 LATER_NS = 10**12
 
 
@@ -46,9 +44,13 @@ async def lose_consensus(world: World) -> None:
     await world.until(lambda: not world.role.driver.attached)
 
 
-@pytest.mark.parametrize("grown", [0, 1, 2, 5], ids=["shorter", "shorter by one", "as long", "longer"])
 @pytest.mark.parametrize(
-    "later_ns", [LATER_NS, -1], ids=["later", "earlier"]
+    "grown",
+    [pytest.param(0, marks=pytest.mark.ci), pytest.param(1, marks=pytest.mark.ci), 2, pytest.param(5, marks=pytest.mark.ci)],
+    ids=["shorter", "shorter by one", "as long", "longer"],
+)
+@pytest.mark.parametrize(
+    "later_ns", [LATER_NS, pytest.param(-1, marks=pytest.mark.ci)], ids=["later", "earlier"]
 )  # the time of a log leaves out how long the servers were down
 async def test_after_the_log_was_put_back_the_first_read_is_of_the_new_one_even_in_the_same_term(
     near: World, hub: Hub, grown: int, later_ns: int, caplog: pytest.LogCaptureFixture
@@ -65,6 +67,7 @@ async def test_after_the_log_was_put_back_the_first_read_is_of_the_new_one_even_
     assert sorted(each.name for each in caplog.records if "was put back" in each.msg) == ["rostra.catalog", "rostra.views"]
 
 
+@pytest.mark.ci
 async def test_after_an_ordinary_restart_of_consensus_catalog_and_views_go_on(near: World, hub: Hub) -> None:
     near.consensus.lead(2)
     near.consensus.commit()  # the last entry is the first of its term
@@ -78,6 +81,7 @@ async def test_after_an_ordinary_restart_of_consensus_catalog_and_views_go_on(ne
     assert (near.role.driver.state, view.loads) == (state, loads)
 
 
+@pytest.mark.ci
 async def test_a_catalog_without_its_consensus_says_so(near: World, hub: Hub) -> None:
     await lose_consensus(near)
     expected = "rpc error getting client: the catalog cannot reach the consensus role of its server"
@@ -89,10 +93,12 @@ async def test_a_catalog_without_its_consensus_says_so(near: World, hub: Hub) ->
     assert await names(hub, Consistency.STALE) == ["kept", "lost-1", "lost-2"]
 
 
+@pytest.mark.ci
 def test_a_server_without_a_state_counts_no_entries() -> None:
     assert catching_up(0, 6 * 10**12) == "the server is still catching up with the leader: it has not loaded the state yet"
 
 
+@pytest.mark.ci
 async def test_a_follower_says_that_it_catches_up_or_that_its_disk_is_full(near: World, hub: Hub) -> None:
     near.consensus.ahead = 4
     with (
@@ -105,6 +111,7 @@ async def test_a_follower_says_that_it_catches_up_or_that_its_disk_is_full(near:
     await near.until(lambda: str(hub.no_leader_error()) == "rpc error getting client: the disk of the server is full")
 
 
+@pytest.mark.ci
 async def test_without_a_leader_the_text_is_that_of_consul(near: World, hub: Hub) -> None:
     near.consensus.lead(0)
     await near.until(lambda: not hub.contact.known_leader)

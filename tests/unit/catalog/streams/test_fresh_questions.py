@@ -15,8 +15,6 @@ from tests.support.virtual_time import in_virtual_time
 from .dns_agent import SECRET, WEB, agent_at, catalogs, hide
 from .watching import record_requests
 
-pytestmark = pytest.mark.ci
-
 FRESH = [Consistency.DEFAULT, Consistency.CONSISTENT]
 ON_B = Registration(Node("b", "10.0.0.2"), service=Service("web", "web"))
 
@@ -45,6 +43,7 @@ def hold_rounds(server, monkeypatch):
     return waits
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("consistency", FRESH)
 @pytest.mark.parametrize("by", ["ask", "read"])
 @pytest.mark.parametrize(("is_older", "wanted"), [(False, ["subscribe"]), (True, ["barrier", "subscribe"])])
@@ -58,7 +57,7 @@ async def test_only_an_older_server_needs_a_barrier(monkeypatch, consistency, by
         assert (nodes(reading), reading.consistency, sent) == (["a"], consistency, wanted)
 
 
-@pytest.mark.parametrize("wait_s", [0.01, 0.4], ids=["prompt", "late"])
+@pytest.mark.parametrize("wait_s", [0.01, pytest.param(0.4, marks=pytest.mark.ci)], ids=["prompt", "late"])
 @in_virtual_time
 async def test_the_answer_has_the_state_and_the_rights_after_the_wait(monkeypatch, wait_s):
     async with catalogs() as both, agent_at(both, "client") as agent:
@@ -74,6 +73,7 @@ async def test_the_answer_has_the_state_and_the_rights_after_the_wait(monkeypatc
         assert nodes(await reading) == ["b"]
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_wait_serves_no_read_that_arrived_after_it_began(monkeypatch):
     async with catalogs() as both, agent_at(both, "client") as agent:
@@ -89,6 +89,7 @@ async def test_a_wait_serves_no_read_that_arrived_after_it_began(monkeypatch):
         assert nodes(await second) == ["a"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("cause", ["no leader", "a stale read", "too many wait"])
 @in_virtual_time
 async def test_a_stale_answer_serves_no_default_read(monkeypatch, cause):

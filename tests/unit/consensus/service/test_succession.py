@@ -29,8 +29,6 @@ from tests.unit.consensus.storage.stored import snapshot
 
 from .servers import WITHIN_S, Catalog, Servers, raft
 
-pytestmark = pytest.mark.ci
-
 Fault = Callable[[Servers, Consensus, bool], None]
 
 
@@ -70,7 +68,10 @@ FAULTS: dict[str, tuple[Fault, bool, str]] = {
     "killed": (killed_catalog, False, "No catalog is attached to the log of the server."),
     "gossip": (catalog_that("has_gossip"), False, ""),
 }
-each_fault = pytest.mark.parametrize(("fault", "writes", "details"), FAULTS.values(), ids=FAULTS)
+each_fault = pytest.mark.parametrize(
+    ("fault", "writes", "details"),
+    [pytest.param(*case, id=name, marks=() if name == "stopped while idle" else pytest.mark.ci) for name, case in FAULTS.items()],
+)
 
 
 def reported() -> list[str]:
@@ -94,6 +95,7 @@ async def test_a_stalled_leader_hands_over_once_to_the_server_that_is_well(fault
         assert (reported(), well.core.term, leader.state_machines.stalls.hindrance) == ([], term + 1, None)
 
 
+@pytest.mark.ci
 @each_fault
 @pytest.mark.parametrize("count", [1, 3])
 @in_virtual_time
@@ -107,6 +109,7 @@ async def test_the_leader_stays_if_no_server_is_better(fault: Fault, details: st
         assert details in reported() or not details
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("least_s", "most_s"), [(3.2, 5.2), (5, 8)])
 @in_virtual_time
 async def test_servers_that_are_all_slow_keep_their_leader_and_report_nothing(least_s: float, most_s: float) -> None:
@@ -119,6 +122,7 @@ async def test_servers_that_are_all_slow_keep_their_leader_and_report_nothing(le
             assert (leader.core.term, reported()) == (term, [])
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_step_that_holds_up_every_catalog_and_the_leaders_longest_moves_no_office() -> None:
     async with raft() as (network, leader):
@@ -135,6 +139,7 @@ async def test_a_step_that_holds_up_every_catalog_and_the_leaders_longest_moves_
         assert leader.core.term == term
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_a_leader_that_cannot_store_its_vote_stays_if_the_election_would_need_it() -> None:
     async with raft(writes=True) as (network, leader):
@@ -148,6 +153,7 @@ async def test_a_leader_that_cannot_store_its_vote_stays_if_the_election_would_n
         assert "disk_hangs" in leader.stats()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", range(6))
 @in_virtual_time
 async def test_a_stalled_follower_reports_it_and_does_not_win_the_next_election(seed: int) -> None:
@@ -160,6 +166,7 @@ async def test_a_stalled_follower_reports_it_and_does_not_win_the_next_election(
         assert await leader_of(network, lambda leadership: leadership.term > term) is well
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_full", [False, True])
 @in_virtual_time
 async def test_a_server_of_an_older_version_takes_over_unless_its_disk_is_full(monkeypatch: pytest.MonkeyPatch, *, is_full: bool) -> None:
@@ -176,6 +183,7 @@ async def test_a_server_of_an_older_version_takes_over_unless_its_disk_is_full(m
         assert leader.leadership.is_leader is is_full
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", ["runs", "has_gossip"])
 @in_virtual_time
 async def test_with_the_log_in_etcd_the_office_goes_to_the_server_that_is_well(name: str) -> None:
@@ -203,6 +211,7 @@ async def test_with_the_log_in_etcd_the_office_goes_to_the_server_that_is_well(n
             task.cancel()
 
 
+@pytest.mark.ci
 def test_the_time_in_which_the_process_itself_stood_still_is_no_stall() -> None:
     seen = stalls.Stalls()
     for now in (0.0, 0.5, 60.0):
@@ -210,6 +219,7 @@ def test_the_time_in_which_the_process_itself_stood_still_is_no_stall() -> None:
     assert (seen.stalled, seen.trouble) == (None, None)
 
 
+@pytest.mark.ci
 def test_a_large_snapshot_is_synced_in_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     synced: list[int] = []
     monkeypatch.setattr("rostra.consensus.storage.snapshots.SYNC_BYTES", 1000)
@@ -221,6 +231,7 @@ def test_a_large_snapshot_is_synced_in_steps(tmp_path: Path, monkeypatch: pytest
     assert synced == [900, 1800]
 
 
+@pytest.mark.ci
 async def test_a_snapshot_file_is_awaited_while_the_thread_works_on_it() -> None:
     store, may_end = MemorySnapshots(), threading.Event()
     store.discard_but = lambda *_: may_end.wait()

@@ -18,8 +18,6 @@ from tests.support.waiting import until
 
 from ..conftest import Connection, World
 
-pytestmark = pytest.mark.ci
-
 
 async def started(**settings: object) -> World:
     world = World()
@@ -27,6 +25,7 @@ async def started(**settings: object) -> World:
     return world
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("method", "path", "allow"),
     [
@@ -43,18 +42,21 @@ async def test_a_wrong_method_is_405_and_says_which_are_right(world: World, meth
     assert method == "HEAD" or answer.text == f"method {method} not allowed"
 
 
+@pytest.mark.ci
 async def test_options_is_answered_with_the_methods(world: World) -> None:
     answer = await world.ask("OPTIONS", "/v1/catalog/register")
     assert (answer.status, answer.headers["allow"], answer.body) == (200, "OPTIONS,PUT", b"")
     assert (await world.ask("OPTIONS", "/v1/nope")).status == 404
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/nope", "/nope", "/v1", "/v1/", "/v1/catalog/nodes/", "/V1/catalog/nodes", "/v1/catalog/nodes%0A"])
 async def test_unknown_paths_are_404_without_a_word(world: World, path: str) -> None:
     answer = await world.get(path)
     assert (answer.status, answer.body) == (404, b"")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["config/a/b", "connect/ca/roots"])
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
 async def test_paths_that_are_not_served_yet_are_501_and_never_404(world: World, method: str, path: str) -> None:
@@ -63,12 +65,14 @@ async def test_paths_that_are_not_served_yet_are_501_and_never_404(world: World,
     assert f"/v1/{path} is not served" in answer.text
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/acl/tokens", "/v1/acl/token/self", "/v1/acl/bootstrap", "/v1/agent/token/default"])
 async def test_acl_paths_say_that_there_is_no_acl(world: World, path: str) -> None:
     answer = await world.get(path)
     assert (answer.status, answer.text) == (401, "ACL support disabled")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("path", "location"),
     [
@@ -87,6 +91,7 @@ async def test_paths_are_sent_to_where_they_mean(world: World, path: str, locati
 ELSEWHERE: list[str | dict[str, str]] = ["?partition=x", "?peer=x", "?sg=x", {"X-Consul-Partition": "x"}]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["catalog/nodes", "catalog/services", "catalog/service/web", "health/service/web", "health/state/any",
                                   "coordinate/nodes", "agent/services", "agent/health/service/name/web"])  # fmt: skip
 async def test_what_selects_another_set_of_services_is_refused_and_never_answered_from_this_one(world: World, path: str) -> None:
@@ -99,6 +104,7 @@ async def test_what_selects_another_set_of_services_is_refused_and_never_answere
         assert (await world.get(f"/v1/{path}{query}", {"X-Consul-Partition": "default"})).status in (200, 404)
 
 
+@pytest.mark.ci
 async def test_a_write_for_another_partition_changes_nothing(world: World) -> None:
     body = '{"Node":"n1","Address":"1.1.1.1"}'
     assert (await world.put("/v1/catalog/register?partition=x", body)).status == 400
@@ -106,11 +112,13 @@ async def test_a_write_for_another_partition_changes_nothing(world: World) -> No
     assert (await world.get("/v1/catalog/nodes")).text == "[]"
 
 
+@pytest.mark.ci
 async def test_a_token_is_taken_and_changes_nothing(world: World) -> None:
     assert (await world.get("/v1/catalog/nodes", {"X-Consul-Token": "abc"})).status == 200
     assert (await world.get("/v1/catalog/nodes?token=abc")).status == 200
 
 
+@pytest.mark.ci
 async def test_response_headers_come_with_every_answer() -> None:
     world = await started(response_headers={"X-Site": "here"})
     for path in ("/v1/catalog/nodes", "/v1/status/leader", "/v1/nope", "/v1/catalog/nodes?index=x"):
@@ -118,6 +126,7 @@ async def test_response_headers_come_with_every_answer() -> None:
     await world.stop()
 
 
+@pytest.mark.ci
 async def test_blocked_endpoints_are_403() -> None:
     world = await started(block_endpoints=("/v1/catalog/service", "/v1/agent/self"))
     for path in ("/v1/catalog/service/web", "/v1/catalog/services", "/v1/agent/self"):
@@ -126,6 +135,7 @@ async def test_blocked_endpoints_are_403() -> None:
     await world.stop()
 
 
+@pytest.mark.ci
 async def test_writes_are_taken_only_from_the_networks_that_may() -> None:
     world = await started(allow_write_http_from=("10.0.0.0/8",))
     assert (await world.put("/v1/catalog/register", '{"Node":"n1","Address":"1.1.1.1"}')).status == 403
@@ -133,6 +143,7 @@ async def test_writes_are_taken_only_from_the_networks_that_may() -> None:
     await world.stop()
 
 
+@pytest.mark.ci
 async def test_a_write_that_a_foreign_web_page_makes_a_browser_send_is_403(world: World) -> None:
     body = '{"Node":"n1","Address":"1.1.1.1"}'
     assert (await world.put("/v1/catalog/register", body, {"Origin": "http://evil.example"})).status == 403
@@ -140,6 +151,7 @@ async def test_a_write_that_a_foreign_web_page_makes_a_browser_send_is_403(world
     assert (await world.put("/v1/catalog/register", body, {"Origin": "http://test"})).status == 200
 
 
+@pytest.mark.ci
 async def test_a_development_agent_answers_pretty_without_being_asked() -> None:
     world = await started(pretty=True)
     assert (await world.get("/v1/catalog/nodes")).text == "[]\n"
@@ -150,6 +162,7 @@ async def test_a_development_agent_answers_pretty_without_being_asked() -> None:
 # Limits
 
 
+@pytest.mark.ci
 async def test_one_connection_more_than_a_client_may_have_is_429_and_closed() -> None:
     world = await started(limits=Limits(connections_per_client=2, watches_per_client=0))
     kept = [await world.connect(), await world.connect()]
@@ -176,6 +189,7 @@ async def test_a_head_over_the_limit_is_431_and_one_at_it_is_served() -> None:
     await world.stop()
 
 
+@pytest.mark.ci
 async def test_a_body_over_the_limit_is_413_announced_or_in_chunks() -> None:
     world = await started(limits=Limits(body_bytes=1000))
     assert (await world.put("/v1/catalog/register", " " * 1000)).status == 400
@@ -190,6 +204,7 @@ async def test_a_body_over_the_limit_is_413_announced_or_in_chunks() -> None:
     await world.stop()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("limits", "begun", "status"),
     [
@@ -212,6 +227,7 @@ async def test_a_connection_that_stays_in_one_state_too_long_is_ended(limits: Li
     await world.stop()
 
 
+@pytest.mark.ci
 async def test_a_client_that_does_not_read_gets_no_further_requests_begun_and_is_cut_off() -> None:
     world = await started(limits=Limits(write_timeout_s=0.0, write_buffer_bytes=1024))
     for number in range(2000):
@@ -233,6 +249,7 @@ async def test_a_client_that_does_not_read_gets_no_further_requests_begun_and_is
 # Hostile bytes
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "data",
     [
@@ -261,6 +278,7 @@ async def test_bytes_that_are_no_http_are_400_and_the_next_client_is_served(worl
 UPGRADE = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AAEAAEAAAAIAAAAB"}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/status/leader", "/v1/catalog/nodes", "/v1/catalog/nodes?stale"])
 async def test_who_would_rather_speak_another_protocol_is_answered_in_this_one(world: World, path: str) -> None:
     """As Java's client asks each time, until it is answered so. One chunk, and one byte at a time."""
@@ -277,6 +295,7 @@ async def test_who_would_rather_speak_another_protocol_is_answered_in_this_one(w
     assert (await connection.receive()).status == 200
 
 
+@pytest.mark.ci
 async def test_what_such_a_client_sends_along_is_taken(world: World) -> None:
     connection = await world.connect()
     body = b'{"Node": "upgraded", "Address": "10.0.0.9"}'
@@ -286,6 +305,7 @@ async def test_what_such_a_client_sends_along_is_taken(world: World) -> None:
     assert "upgraded" in (await connection.receive()).text
 
 
+@pytest.mark.ci
 async def test_a_tunnel_is_not_made(world: World) -> None:
     connection = await world.connect()
     connection.writer.write(b"CONNECT example.com:80 HTTP/1.1\r\nHost: example.com:80\r\n\r\n")
@@ -293,6 +313,7 @@ async def test_a_tunnel_is_not_made(world: World) -> None:
     assert await connection.closed()
 
 
+@pytest.mark.ci
 async def test_whoever_sends_no_more_is_still_answered_but_for_what_waits(world: World) -> None:
     for path in ("/v1/status/leader", "/v1/catalog/nodes", "/v1/catalog/nodes?stale", "/v1/agent/self"):
         connection = await world.connect()
@@ -310,6 +331,7 @@ async def test_whoever_sends_no_more_is_still_answered_but_for_what_waits(world:
     await until(lambda: world.blocked == 0)
 
 
+@pytest.mark.ci
 async def test_a_refusal_reaches_a_client_that_is_still_sending() -> None:
     world = await started(limits=Limits(body_bytes=1000))
     connection = await world.connect()
@@ -323,6 +345,7 @@ async def test_a_refusal_reaches_a_client_that_is_still_sending() -> None:
     await world.stop()
 
 
+@pytest.mark.ci
 async def test_http_1_0_and_connection_close_are_answered_and_closed(world: World) -> None:
     for path in (b"/v1/status/leader", b"/v1/catalog/nodes", b"/v1/catalog/nodes?stale"):
         for head in (b"GET " + path + b" HTTP/1.0\r\n\r\n", b"GET " + path + b" HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"):
@@ -333,6 +356,7 @@ async def test_http_1_0_and_connection_close_are_answered_and_closed(world: Worl
             assert await connection.closed()
 
 
+@pytest.mark.ci
 async def test_who_asks_on_a_kept_connection_while_the_door_closes_is_answered_and_told_to_come_no_more() -> None:
     world = World()
     world.drain_s = 60.0
@@ -354,6 +378,7 @@ async def test_who_asks_on_a_kept_connection_while_the_door_closes_is_answered_a
     await asyncio.wait_for(stopping, 50)
 
 
+@pytest.mark.ci
 async def test_a_write_under_way_is_answered_before_the_door_shuts(world: World) -> None:
     world.hub.told = []
     connection = await world.connect()
@@ -370,6 +395,7 @@ async def test_a_write_under_way_is_answered_before_the_door_shuts(world: World)
     await stopping
 
 
+@pytest.mark.ci
 async def test_a_write_that_outlasts_the_door_is_told_that_its_outcome_is_unknown(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rostra.gateway.server.door.STOP_S", 0.0)
     world.hub.told = []
@@ -381,6 +407,7 @@ async def test_a_write_that_outlasts_the_door_is_told_that_its_outcome_is_unknow
     assert (answer.status, "may or may not have been applied" in answer.text) == (500, True)
 
 
+@pytest.mark.ci
 async def test_a_client_that_vanishes_in_the_middle_leaves_nothing_behind(world: World) -> None:
     for begun in (b"GET /v1/ca", b"PUT /v1/catalog/register HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n{"):
         connection = await world.connect()
@@ -393,6 +420,7 @@ async def test_a_client_that_vanishes_in_the_middle_leaves_nothing_behind(world:
 # Where it listens
 
 
+@pytest.mark.ci
 async def test_a_port_that_is_taken_is_named() -> None:
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
@@ -406,6 +434,7 @@ async def test_a_port_that_is_taken_is_named() -> None:
         assert role.addresses == []
 
 
+@pytest.mark.ci
 async def test_a_port_that_nobody_asked_for_may_be_taken(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     socket_address = f"unix://{tmp_path / 'http.sock'}"
     with socket.socket() as other:
@@ -423,6 +452,7 @@ async def test_a_port_that_nobody_asked_for_may_be_taken(tmp_path: Path, caplog:
         await role.stop()
 
 
+@pytest.mark.ci
 async def test_a_unix_socket_is_served_replaced_when_dead_and_removed_at_the_end(tmp_path: Path) -> None:
     path = tmp_path / "http.sock"
     with socket.socket(socket.AF_UNIX) as dead:
@@ -439,6 +469,7 @@ async def test_a_unix_socket_is_served_replaced_when_dead_and_removed_at_the_end
     assert not path.exists()
 
 
+@pytest.mark.ci
 async def test_a_connection_that_arrives_just_before_the_stop_gets_a_response(monkeypatch) -> None:
     monkeypatch.setattr("rostra.common.accepting.BEGIN_S", 60.0)
     world = World()
