@@ -107,7 +107,6 @@ async def test_a_silent_caller_is_closed(server: Server, monkeypatch: pytest.Mon
     writer.transport.abort()
 
 
-@pytest.mark.ci
 async def test_auto_encrypt_renews_at_the_start_only_if_the_names_have_changed(server: Server, tmp_path: Path) -> None:
     view = GossipView("dc1")
     view.servers["s"] = replace(member("s", server=True, admit=f"{server.number}:{server.keys.authority_name()}"), address="127.0.0.1")

@@ -68,6 +68,16 @@ async def test_the_views_of_other_datacenters_and_links_can_be_built(role):
     await process.wiring.close()
 
 
+async def test_a_service_that_only_other_servers_have_answered_reports_that_it_waits(monkeypatch):
+    process = process_of("dns")
+    built = compose(process)
+    monkeypatch.setattr(type(built.views.hub.home), "is_away", True)
+    own = built.control.node.own
+    own.started.set()
+    assert "own catalog" in own.describe().reason
+    await process.wiring.close()
+
+
 async def test_client_facing_parts_are_marked_to_stop_first():
     assert {part.name for part in compose(process_of()).client_facing} == {"dns", "gateway", "watches", "gRPC port"}
 

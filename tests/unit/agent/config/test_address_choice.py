@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import struct
 from ipaddress import ip_interface
+from types import SimpleNamespace
 
 import pytest
 
 from rostra.agent.config import Loaded, load
-from rostra.agent.config.addresses.machine import IFF_LOOPBACK, IFF_UP, InterfaceAddress, Machine, _fields
+from rostra.agent.config.addresses.machine import _IFREQ, IFF_LOOPBACK, IFF_UP, InterfaceAddress, Machine, _fields, _ipv4_records
 from rostra.agent.config.addresses.templates import fill_in
 from rostra.errors import ConfigError
 
@@ -105,3 +107,14 @@ def test_a_refusal_does_not_list_hundreds_of_addresses() -> None:
 def test_an_interface_name_may_be_any_text(tmp_path) -> None:
     (tmp_path / "if_inet6").write_bytes("01 40 büro0\n".encode())
     assert _fields(str(tmp_path / "if_inet6")) == [["01", "40", "büro0"]]
+
+
+def test_all_addresses_are_read_although_the_kernel_truncates_the_list(monkeypatch):
+    needed = 600 * _IFREQ.size
+
+    def ioctl(descriptor, request, argument):
+        size, address = struct.unpack("iP", argument)
+        return struct.pack("iP", min(size, needed), address)
+
+    monkeypatch.setattr("rostra.agent.config.addresses.machine.fcntl", SimpleNamespace(ioctl=ioctl))
+    assert len(_ipv4_records(SimpleNamespace(fileno=lambda: -1))) == needed

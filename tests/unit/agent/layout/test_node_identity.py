@@ -224,6 +224,7 @@ async def test_a_process_waits_for_its_role_and_with_older_data_for_the_return_o
         ("local -catalog=catalog", None, None),
         ("dns -catalog=catalog", None, CONFIGURED),
         ("dns -catalog=catalog -hcl=acl{enabled=true}", None, None),
+        ('gateway -catalog=catalog -hcl=acl{enabled=true,tokens{default="secret"}}', None, CONFIGURED),
     ],
 )
 @in_virtual_time
@@ -233,6 +234,23 @@ async def test_a_start_without_gossip_needs_stored_facts_or_only_reads_from_a_gi
     search = process.find()
     assert (search.result().identity if await ends(search) else None) == identity
     assert process.identity.is_provisional is (identity is CONFIGURED)
+
+
+@in_virtual_time
+async def test_a_process_that_knows_only_its_settings_assumes_that_the_node_has_access_control():
+    process = Process(None, "dns", "-catalog=catalog")
+    process.peer.status = None
+    assert (await process.find()).enforces
+
+
+@in_virtual_time
+async def test_a_process_stores_the_cluster_that_forms_after_its_start(tmp_path):
+    process = Process(tmp_path, "dns")
+    process.peer.status = status_of(cluster="")
+    running = await process.start()
+    process.peer.status = status_of()
+    assert not await ends(running)
+    assert stored_facts(process.file).cluster == "ours"
 
 
 def test_only_consensus_in_development_mode_would_lose_its_log_in_a_restart():

@@ -11,6 +11,7 @@ import pytest
 from rostra.agent.node.link import Link
 from rostra.agent.node.relay import Relay
 from rostra.common.model.identity import Identity
+from rostra.v1.processes_pb2 import GetListRequest
 from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
 from tests.support.virtual_time import in_virtual_time
 
@@ -117,3 +118,10 @@ async def test_a_frozen_disk_hides_neither_the_loss_nor_the_return_of_the_checke
         await asyncio.sleep(5)
     async with gossip(directory) as (_, _, tags):
         assert tags.tags == AWAITS
+
+
+@in_virtual_time
+async def test_a_gossip_without_a_cluster_reports_its_age(directory):
+    async with gossip(directory, awaits_cluster=True) as (_, relay, _):
+        relay._started_at -= 3600
+        assert (await relay.GetList(GetListRequest(), None)).new_for_ms // 3_600_000 == 1

@@ -23,8 +23,6 @@ from tests.support.virtual_time import skip
 
 from .pki import Pki
 
-pytestmark = pytest.mark.ci
-
 Talk = Callable[..., Any]
 
 
@@ -88,6 +86,7 @@ async def is_served(port: int, context: ssl.SSLContext, name: str = "localhost")
         writer.transport.abort()
 
 
+@pytest.mark.ci
 async def test_a_client_that_trusts_the_authority_is_served(pki: Pki, listen: Talk) -> None:
     port = await listen(server_context(Certificates("tls.https", pki.settings()), protocols=("http/1.1",), ask_clients=False))
     assert await is_served(port, client(pki))
@@ -103,6 +102,7 @@ async def test_where_clients_are_asked_one_without_a_certificate_is_refused(pki:
         assert await is_served(port, client(pki, authority)) is is_welcome
 
 
+@pytest.mark.ci
 async def test_a_reload_is_seen_by_the_next_handshake_and_not_by_a_connection(pki: Pki, listen: Talk) -> None:
     certificates = Certificates("tls.https", pki.settings())
     port = await listen(server_context(certificates, protocols=("http/1.1",), ask_clients=True))
@@ -131,6 +131,7 @@ def ssl_serial(writer: asyncio.StreamWriter) -> str:
     return str(writer.get_extra_info("peercert")["serialNumber"])
 
 
+@pytest.mark.ci
 async def test_the_oldest_version_is_obeyed(pki: Pki, listen: Talk) -> None:
     certificates = Certificates("tls.https", pki.settings(tls_min_version="tlsv1_3"))
     port = await listen(server_context(certificates, protocols=("http/1.1",), ask_clients=False))
@@ -138,6 +139,7 @@ async def test_the_oldest_version_is_obeyed(pki: Pki, listen: Talk) -> None:
     assert await is_served(port, client(pki))
 
 
+@pytest.mark.ci
 async def test_plaintext_is_no_handshake(pki: Pki, listen: Talk) -> None:
     port = await listen(server_context(Certificates("tls.https", pki.settings()), protocols=("http/1.1",), ask_clients=False))
     with socket.create_connection(("127.0.0.1", port)) as plain:
@@ -148,6 +150,7 @@ async def test_plaintext_is_no_handshake(pki: Pki, listen: Talk) -> None:
             assert b"HTTP" not in await loop.sock_recv(plain, 100)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 async def test_a_client_of_a_removed_ca_cannot_resume_its_session(pki: Pki, stranger: Pki, listen: Talk, version: ssl.TLSVersion) -> None:
     for authority in (pki, stranger):
@@ -176,6 +179,7 @@ async def test_a_client_of_a_removed_ca_cannot_resume_its_session(pki: Pki, stra
     assert [await asyncio.to_thread(connect, each) for each in (removed, kept, kept)] == ["refused", "new", "resumed"]
 
 
+@pytest.mark.ci
 async def test_a_certificate_that_openssl_rejects_fails_the_reload_and_the_start(pki: Pki, listen: Talk) -> None:
     certificates = Certificates("tls.https", pki.settings())
     port = await listen(server_context(certificates, protocols=(), ask_clients=False))
