@@ -14,9 +14,8 @@ from ..conftest import World
 from ..helpers import ID_1, ID_2, ID_3, member, registration, service
 from .reconciled import a_server, book, health
 
-pytestmark = pytest.mark.ci
 
-
+@pytest.mark.ci
 async def test_a_member_that_joins_gets_its_node_health_and_service(near: World, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "rostra.catalog")
     near.gossip.change(a_server())
@@ -36,6 +35,7 @@ async def test_a_member_that_joins_gets_its_node_health_and_service(near: World,
     await near.until(lambda: "member 'c' joined, marking health alive" in caplog.messages)  # written a moment after the change is applied
 
 
+@pytest.mark.ci
 async def test_one_that_fails_turns_critical_and_keeps_its_services_and_returns_by_itself(near: World) -> None:
     near.consensus.lead(1, here=True)
     near.gossip.change(member("c"))
@@ -49,6 +49,7 @@ async def test_one_that_fails_turns_critical_and_keeps_its_services_and_returns_
     await near.until(lambda: health(near, "c") is HealthStatus.PASSING)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("how", ["leaves", "is reaped"])
 async def test_one_that_goes_is_removed_with_everything(near: World, how: str) -> None:
     near.consensus.lead(1, here=True)
@@ -61,6 +62,7 @@ async def test_one_that_goes_is_removed_with_everything(near: World, how: str) -
     await near.until(lambda: book(near).node("c") is None)
 
 
+@pytest.mark.ci
 async def test_a_follower_does_nothing_until_it_leads(near: World) -> None:
     near.gossip.change(member("c"))
     await near.client.register(registration("x"))
@@ -70,6 +72,7 @@ async def test_a_follower_does_nothing_until_it_leads(near: World) -> None:
     assert near.consensus.proposals[-1].only_in_term == 2
 
 
+@pytest.mark.ci
 async def test_one_that_was_reaped_before_this_server_led_is_removed_when_it_does(near: World) -> None:
     await near.client.register(registration("c", node_id=ID_1))
     near.gossip.change(member("c"))
@@ -79,6 +82,7 @@ async def test_one_that_was_reaped_before_this_server_led_is_removed_when_it_doe
     await near.until(lambda: book(near).node("c") is None)
 
 
+@pytest.mark.ci
 async def test_a_gossip_that_was_restarted_and_knows_nobody_costs_no_registration(near: World) -> None:
     near.consensus.lead(1, here=True)
     for name, node_id in (("a", ID_1), ("b", ID_2)):
@@ -95,6 +99,7 @@ async def test_a_gossip_that_was_restarted_and_knows_nobody_costs_no_registratio
     assert book(near).node("b") is not None, "absence is no reason for a removal"
 
 
+@pytest.mark.ci
 async def test_what_another_term_decided_is_refused(near: World) -> None:
     near.consensus.lead(1, here=True)
     near.gossip.change(member("a"))
@@ -107,6 +112,7 @@ async def test_what_another_term_decided_is_refused(near: World) -> None:
     assert health(near, "a") is HealthStatus.PASSING
 
 
+@pytest.mark.ci
 async def test_a_member_whose_name_a_living_node_has_is_reported_and_the_others_go_on(
     near: World, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -120,6 +126,7 @@ async def test_a_member_whose_name_a_living_node_has_is_reported_and_the_others_
     await near.until(lambda: "a member is not taken into the catalog" in caplog.messages)
 
 
+@pytest.mark.ci
 async def test_one_that_was_reaped_and_came_back_stays(near: World) -> None:
     near.consensus.lead(1, here=True)
     near.gossip.change(member("c"))
@@ -135,6 +142,7 @@ async def test_one_that_was_reaped_and_came_back_stays(near: World) -> None:
     assert book(near).node("c") is not None
 
 
+@pytest.mark.ci
 async def test_a_disputed_failure_reaches_the_catalog_only_after_the_other_servers_confirm_it(near: World) -> None:
     near.consensus.lead(1, here=True)
     near.gossip.change(member("c"))
@@ -149,6 +157,7 @@ async def test_a_disputed_failure_reaches_the_catalog_only_after_the_other_serve
     await near.until(lambda: health(near, "c") is HealthStatus.CRITICAL)
 
 
+@pytest.mark.ci
 async def test_members_that_return_while_their_disputed_failures_are_compared_never_turn_critical(near: World) -> None:
     ids = {f"c{number}": f"{number:08}{ID_1[8:]}" for number in range(8)}
     near.consensus.lead(1, here=True)

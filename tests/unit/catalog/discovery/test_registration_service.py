@@ -71,6 +71,10 @@ async def test_a_program_is_an_instance_on_a_node_that_has_no_agent(ready: World
     ]
 
 
+async def test_a_program_chooses_its_grace_period(ready: World) -> None:
+    assert (await Program(ready).say(program(), grace_ms=6000)).next_within_ms == 2000
+
+
 async def test_a_report_without_news_writes_nothing(ready: World) -> None:
     one = Program(ready)
     first = await one.say(program())

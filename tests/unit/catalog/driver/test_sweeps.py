@@ -1,13 +1,10 @@
 """The sweep of publishers spreads its work, and still reaches all of them."""
 
-import pytest
-
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.driver.publications import KEEP_S, SWEEPS, Publications
 from rostra.common.model.topics import Topic, TopicKind
 
 
-@pytest.mark.ci
 def test_one_sweep_takes_a_small_share_of_many_feeds():
     publications, count = Publications(CatalogState()), 5000
     for number in range(count):

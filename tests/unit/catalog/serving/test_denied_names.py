@@ -78,6 +78,11 @@ def test_a_template_must_not_cover_a_denied_name(subject):
     assert is_allowed(set_query(ID_1, "GE"), rules)
 
 
+def test_a_rule_for_one_name_does_not_let_a_template_cover_a_denied_prefix():
+    rules = EVERYTHING + rule('query_prefix "geo"') + rule('query "geo"', "write")
+    assert not is_allowed(set_query(ID_1, "ge", template=True), rules)
+
+
 def test_a_rule_for_its_name_is_enough_for_a_template():
     assert is_allowed(set_query(ID_1, "geo-", template=True), rule('query_prefix "g"') + rule('query "geo-"', "write"))
 

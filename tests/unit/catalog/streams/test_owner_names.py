@@ -90,6 +90,15 @@ async def test_a_check_follows_its_renamed_service(world, is_large, monkeypatch)
             assert await sees_check(world, secret) == bool(result.results) == (name == command.service.name)
 
 
+async def test_a_cached_list_without_watchers_follows_a_renamed_service(world):
+    secret = await token(world, reading(node="vault", service="old"))
+    for command in (WITH_CHECK, RENAME):
+        await world.role.writes.write(command)
+        with acting_for(secret):
+            for _ in range(3):
+                assert bool((await world.client.list_checks()).value) == (command is WITH_CHECK)
+
+
 def test_a_rename_leaves_the_index_of_checks_as_older_servers_do():
     book = Book()
     book.ok(WITH_CHECK)

@@ -20,9 +20,8 @@ from ..acl_catalog import check_rules, start
 from .credentials import CURVE, STRANGER, pem, signed
 from .provider import key_set, provider
 
-pytestmark = pytest.mark.ci
 
-
+@pytest.mark.ci
 async def test_an_address_is_limited_but_not_a_gateway_in_the_same_process(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(service, "FAILURES_PER_S", 1e-6)
     logins = service.Logins(world.role.driver, "dc1", time.time)
@@ -40,6 +39,7 @@ async def guarded():
     await stop(world.task)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("changes_keys", [True, False])
 async def test_keys_that_are_replaced_during_a_login_grant_nothing(guarded: World, changes_keys: bool) -> None:
     async with provider() as slow:
