@@ -71,6 +71,12 @@ async def test_a_recursor_that_is_silent_is_passed_over_and_all_silent_is_servfa
         assert [option.to_text() for option in response.options] == ["EDE 22 (No Reachable Authority): no recursor answered"]
 
 
+async def test_the_wait_for_a_silent_recursor_ends(start: Start) -> None:
+    async with resolver(dead=True) as dead:
+        running = await start(Catalog(), recursors=(dead.address,), recursor_timeout_s=0.02)
+        assert (await ask(running, "www.example.org")).rcode() == dns.rcode.SERVFAIL
+
+
 async def test_an_answer_that_breaks_us_is_that_questions_failure_only(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     async with resolver() as upstream:
         running = await start(catalog_with_alias(), recursors=(upstream.address,))

@@ -136,7 +136,6 @@ async def test_a_registration_outlives_the_file_that_had_its_id(tmp_path: Path, 
         assert (life.driver.state.services(), list(life.statuses)) == ({"web": WEB}, ["disk", "w"])
 
 
-@pytest.mark.ci
 async def test_the_agent_restarts_with_a_check_in_a_file_for_a_registered_service(tmp_path: Path) -> None:
     files = Definitions(checks=[ttl("added", service_id="web")])
     async with living(tmp_path) as life:

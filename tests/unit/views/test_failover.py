@@ -56,8 +56,14 @@ def test_a_server_that_speaks_again_is_kept_and_gets_more_time_for_a_while() -> 
     assert waited_s == [about(each) for each in (0.5, 1.0, 2.0, 2.0, 0.5)]
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize(("demand", "beside_s"), [(Demand(waits=True), 0.5), (ACTIVE, 10.0), (Demand(is_idle=True, waits=True), 10.0)])
+@pytest.mark.parametrize(
+    ("demand", "beside_s"),
+    [
+        (Demand(waits=True), 0.5),
+        pytest.param(ACTIVE, 10.0, marks=pytest.mark.ci),
+        pytest.param(Demand(is_idle=True, waits=True), 10.0, marks=pytest.mark.ci),
+    ],
+)
 def test_no_timer_ends_an_attempt_and_only_a_request_hurries_a_second(demand: Demand, beside_s: float) -> None:
     agent = Agent()
     agent.demand = demand

@@ -15,8 +15,6 @@ from rostra.common.rpc.rated_methods import is_client_stream, with_rates
 from rostra.common.rpc.rates import Rates
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc
 
-pytestmark = pytest.mark.ci
-
 
 class Recording(catalog_stream_pb2_grpc.CatalogStreamServiceServicer):
     async def Write(self, requests, context):  # noqa: N802

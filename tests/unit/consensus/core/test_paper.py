@@ -671,12 +671,14 @@ def test_4_2_2_a_leader_that_removes_itself_leads_until_that_is_committed() -> N
     assert Role.LEADER in {cluster[name].core.role for name in ("n2", "n3")}
 
 
-@pytest.mark.parametrize("is_silent", [False, True], ids=["disconnected", "silent"])
-def test_a_removal_must_leave_a_quorum_that_responds(is_silent) -> None:
+@pytest.mark.parametrize("fault", ["disconnected", "silent", "full disk"])
+def test_a_removal_must_leave_a_quorum_that_responds(fault) -> None:
     cluster = Cluster(3)
     leader, lost = cluster.elect("n1"), cluster["n3"].id
-    if is_silent:
+    if fault == "silent":
         leader.core.progress[lost].contact_at -= 60
+    elif fault == "full disk":
+        leader.core.progress[lost].cannot_write = True
     else:
         leader.core.unreachable(lost)
     for name in ("n1", "n2"):
