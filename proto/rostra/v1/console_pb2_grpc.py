@@ -34,7 +34,8 @@ class ConsoleServiceStub(object):
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
-    All reads accept a wait_index. They then block until something in the list may have changed. Key writes do not wake GetOverview.
+    All reads accept a wait_index. They then block until something in the list may have changed. Key writes wake GetOverview
+    after up to two seconds.
     """
 
     def __init__(self, channel):
@@ -99,7 +100,8 @@ class ConsoleServiceServicer(object):
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
-    All reads accept a wait_index. They then block until something in the list may have changed. Key writes do not wake GetOverview.
+    All reads accept a wait_index. They then block until something in the list may have changed. Key writes wake GetOverview
+    after up to two seconds.
     """
 
     def GetOverview(self, request, context):
@@ -237,7 +239,8 @@ class ConsoleService(object):
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
-    All reads accept a wait_index. They then block until something in the list may have changed. Key writes do not wake GetOverview.
+    All reads accept a wait_index. They then block until something in the list may have changed. Key writes wake GetOverview
+    after up to two seconds.
     """
 
     @staticmethod

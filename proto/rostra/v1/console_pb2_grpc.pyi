@@ -30,7 +30,8 @@ class ConsoleServiceStub:
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
-    All reads accept a wait_index. They then block until something in the list may have changed. Key writes do not wake GetOverview.
+    All reads accept a wait_index. They then block until something in the list may have changed. Key writes wake GetOverview
+    after up to two seconds.
     """
 
     @_typing.overload
@@ -63,7 +64,8 @@ class ConsoleServiceAsyncStub(ConsoleServiceStub):
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
-    All reads accept a wait_index. They then block until something in the list may have changed. Key writes do not wake GetOverview.
+    All reads accept a wait_index. They then block until something in the list may have changed. Key writes wake GetOverview
+    after up to two seconds.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -92,7 +94,8 @@ class ConsoleServiceServicer(metaclass=_abc_1.ABCMeta):
     """ConsoleService serves the queries of the web console, of "rostra explain" and of "rostra changes". The servers' catalog calculates the
     results, so a client gets only the rows that it shows. Every list contains only what the caller's token may read.
 
-    All reads accept a wait_index. They then block until something in the list may have changed. Key writes do not wake GetOverview.
+    All reads accept a wait_index. They then block until something in the list may have changed. Key writes wake GetOverview
+    after up to two seconds.
     """
 
     @_abc_1.abstractmethod

@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from copy import copy
 from functools import partial
 from typing import Any, Final
 
@@ -60,6 +61,7 @@ from rostra.common.model.topics import (
     keys_topic,
 )
 from rostra.common.role_clients.calls import answer_of
+from rostra.common.rpc.long_calls import wait_s
 from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.errors import BadRequest, RostraError
 from rostra.v1 import common_pb2, console_pb2, console_pb2_grpc
@@ -71,6 +73,8 @@ HEALTH: Final = (NODES, SERVICES, SERVICES_WITH_INSTANCES, ANY_CHECKS)
 CHANGES: Final = (*HEALTH, keys_topic(b""))
 """One of these topics changes whenever there is something new to show. Their index, unlike that of the latest changes, is the same on all
 servers."""
+KEYS_DELAY_MS: Final = 2000
+"""Key writes wake the overview only after this time. Otherwise each open console would scan all nodes four times a second."""
 LATEST_CHANGES: Final = 5
 MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of rows in an answer. It then has fewer rows than were asked for."""
@@ -94,8 +98,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
 
     @in_any_datacenter(ConsoleServiceStub)
     async def GetOverview(self, request: console_pb2.GetOverviewRequest, context: Any) -> console_pb2.GetOverviewResponse:
-        # Not CHANGES: steady key writes would make every open console scan all services and nodes four times a second.
-        meta, caller = await self._read(request.header, request.read, HEALTH)
+        meta, caller = await self._read(request.header, await self._wait_for_health(request), CHANGES)
         rows, problems = self._kept.of(caller, time.monotonic()), Problems()
         services = await rows.services()
         async for service in in_slices(services, await begin_request()):
@@ -263,6 +266,16 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
                 answer: console_pb2.ListInstancesResponse = await answer_of(leader.ListInstances(instance, timeout=LEADER_TIMEOUT_S / 2))
                 return answer.gateways or gateways
         return gateways
+
+    async def _wait_for_health(self, request: console_pb2.GetOverviewRequest) -> common_pb2.ReadOptions:
+        """Waits for a change of health during the first ``KEYS_DELAY_MS`` of a blocking query. Returns the options for the rest."""
+        options = copy(request.read)
+        if 0 < options.wait_index <= self._state.applied_index:
+            wait_ms = round(wait_s(options) * 1000)
+            options.wait_ms = min(wait_ms, KEYS_DELAY_MS)
+            await self._read(request.header, options, HEALTH)
+            options.wait_ms = max(1, wait_ms - KEYS_DELAY_MS)
+        return options
 
     async def _read(
         self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Sequence[Topic]

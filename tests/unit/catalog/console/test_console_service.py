@@ -18,6 +18,7 @@ from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest
 from rostra.v1 import console_pb2
 from rostra.v1.console_pb2 import HEALTH_STATE_CRITICAL, HEALTH_STATE_PASSING, HEALTH_STATE_WARNING
+from tests.support.virtual_time import skip, stopped_clock
 
 from ..conftest import World, stop
 from ..guarded import SESSION, settings, start, token
@@ -320,6 +321,7 @@ async def test_among_too_many_keys_find_uses_the_prefix_as_written_and_in_lower_
         ("find", ("web", 10), Registration(instance(1).node, service=Service("web-1", "web", tags=("eu",), port=81))),
         ("find", ("web", 10), op("set", b"web", b"x")),
         ("find", ("web", 10), SetQuery(PreparedQuery(f"{QUERY}1", "web", service=ServiceQuery("web")), create=True)),
+        ("get_overview", (), op("set", b"web", b"x")),
         ("count_unrun_checks", (), session(SESSION, "n1")),
     ],
 )
@@ -344,10 +346,16 @@ async def test_a_history_is_shown_if_the_token_may_read_only_an_earlier_spelling
 
 
 @pytest.mark.ci
-async def test_the_overview_shows_a_key_write_but_is_not_woken_by_it(world: World) -> None:
+async def test_the_overview_wakes_immediately_for_health_and_after_a_delay_for_keys(world):
     await world.client.register(instance(1))
-    before = await world.console.get_overview()
+    options = ReadOptions(wait_index=(await world.console.get_overview()).meta.index)
     await world.role.writes.write(op("set", b"web", b"x"))
-    after = await world.console.get_overview()
-    assert after.changes != before.changes
-    assert after.meta.index == before.meta.index
+    with stopped_clock():
+        waiting = asyncio.ensure_future(world.console.get_overview(options))
+        await skip(1)
+        assert not waiting.done()
+        await skip(2)
+    assert (await waiting).meta.index > options.wait_index
+    await world.client.register(instance(1, CRITICAL))
+    with stopped_clock():
+        assert (await world.console.get_overview(options)).problem_count
