@@ -16,8 +16,6 @@ from tests.support.virtual_time import in_virtual_time
 from ..conftest import stop
 from .leader import active, leading, ttl
 
-pytestmark = pytest.mark.ci
-
 
 @in_virtual_time
 async def test_a_silent_instance_expires_and_is_removed_with_its_node() -> None:
@@ -38,6 +36,7 @@ async def test_a_silent_instance_expires_and_is_removed_with_its_node() -> None:
         assert not world.store.nodes
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_heartbeats_write_only_a_new_status_or_an_overdue_output() -> None:
     async with leading(check_update_interval_s=30) as world:
@@ -75,7 +74,7 @@ async def test_a_new_leader_restarts_all_timers_and_answers_a_waiting_heartbeat(
         assert world.statuses() == ["critical"] * 5
 
 
-@pytest.mark.parametrize("outage_s", [4, 30])
+@pytest.mark.parametrize("outage_s", [4, pytest.param(30, marks=pytest.mark.ci)])
 @in_virtual_time
 async def test_an_outage_of_the_leader_does_not_count(outage_s: int) -> None:
     async with leading() as world:
