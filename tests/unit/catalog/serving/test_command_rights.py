@@ -245,3 +245,9 @@ def test_a_proxy_needs_the_right_on_its_destination(store):
     assert check_command(command, caller(service_write("p", "db")), store)
     with pytest.raises(PermissionDenied, match="db"):
         check_command(command, caller(service_write("p")), store)
+
+
+def test_a_template_must_not_cover_a_denied_prefix_whose_own_name_is_allowed():
+    rules = EVERYTHING + ' query_prefix "geo-" { policy = "deny" } query "geo-" { policy = "write" }'
+    with pytest.raises(PermissionDenied):
+        check_command(set_query(ID_1, "ge", template=True), caller(rules), Book().state.store)

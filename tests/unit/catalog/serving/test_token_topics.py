@@ -2,10 +2,13 @@
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.token_topics import TokenTopics
 from rostra.common.model.access import Link, Policy, SetAccess, Token, TokenGrants, digest
+from rostra.errors import NotReady
+from tests.support.virtual_time import in_virtual_time
 
 from ..acl.acl_catalog import check_rules, start
 from ..conftest import stop
@@ -32,3 +35,12 @@ async def test_the_topic_of_a_token_changes_when_the_copy_of_a_missing_policy_ar
         await world.until(lambda: publisher.index == index)
     finally:
         await stop(world.task)
+
+
+@in_virtual_time
+async def test_the_topic_of_a_token_changes_once_its_long_policy_is_read():
+    grants_now = Mock(side_effect=[NotReady("a long policy"), TokenGrants(Token("accessor", "secret"))])
+    access = SimpleNamespace(grants_now=grants_now, prepare=AsyncMock(), token_now=lambda _: None)
+    changed = asyncio.Event()
+    TokenTopics(access, lambda: 7).open(digest("secret")).listen(changed.set)
+    await asyncio.wait_for(changed.wait(), 60)

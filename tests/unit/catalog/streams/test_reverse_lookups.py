@@ -21,8 +21,6 @@ from tests.support.virtual_time import in_virtual_time
 from .dns_agent import hide
 from .dns_client import dns_client
 
-pytestmark = pytest.mark.ci
-
 ADDRESS = "10.9.9.9"
 
 
@@ -45,6 +43,7 @@ class Recursor:
         return Answer(answer=(name_record(RRType.PTR, b"", pack_name((b"example",)), 0),))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("place", ["server", "client"])
 @in_virtual_time
 async def test_a_lookup_is_one_question_with_any_number_of_services(place):
@@ -55,7 +54,7 @@ async def test_a_lookup_is_one_question_with_any_number_of_services(place):
         assert client.requests() == ["NODES"] + ["ADDRESS"] * (3 if place == "client" else 0)
 
 
-@pytest.mark.parametrize("place", ["server", "client"])
+@pytest.mark.parametrize("place", [pytest.param("server", marks=pytest.mark.ci), "client"])
 @in_virtual_time
 async def test_answers_follow_changes_and_permissions(place):
     steps = (
@@ -74,6 +73,7 @@ async def test_answers_follow_changes_and_permissions(place):
             assert [await client.reverse(ADDRESS) for _ in range(3)] == [expected] * 3, command
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_an_address_may_have_very_many_instances():
     async with dns_client() as client:
@@ -81,6 +81,7 @@ async def test_an_address_may_have_very_many_instances():
         assert await client.reverse(ADDRESS) == "s0.service s1.service"
 
 
+@pytest.mark.ci
 @in_virtual_time
 async def test_unknown_addresses_leave_nothing_at_the_server_and_a_repeated_one_is_answered_locally():
     async with dns_client() as client:
@@ -93,6 +94,7 @@ async def test_unknown_addresses_leave_nothing_at_the_server_and_a_repeated_one_
         assert client.requests() == ["ADDRESS"] * 3
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("after_failover", [False, True])
 @in_virtual_time
 async def test_in_an_outage_unchanged_and_external_addresses_resolve_and_none_is_denied(after_failover):
@@ -124,6 +126,7 @@ def downgrade(monkeypatch):
     monkeypatch.setattr(servicer, "topic_of", older_topic_of)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("lookups", [1, 3])
 @in_virtual_time
 async def test_an_older_server_is_searched_and_too_many_services_are_an_error(monkeypatch, lookups):

@@ -159,3 +159,7 @@ def test_no_text_breaks_the_reader(text: str) -> None:
     for tried in (text, "{" + text, f'key "a" {{ {text}'):
         with contextlib.suppress(BadRequest):
             read_rules(tried)
+
+
+def test_a_rule_with_a_long_name_is_shown_shortened():
+    assert str(Rule(Resource.KEY, "x" * 1000, False, Level.READ)).endswith('x..." { policy = "read" }')
