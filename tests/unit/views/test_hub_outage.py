@@ -20,8 +20,6 @@ from .fake_catalog import FakeCatalog, service_topic
 from .two_catalogs import _real_pace as _real_pace
 from .two_catalogs import running
 
-pytestmark = pytest.mark.ci
-
 WEB, DB = service_topic("web"), service_topic("db")
 
 
@@ -55,7 +53,7 @@ async def test_a_kept_answer_is_not_used_while_another_server_is_well(fault: str
         assert await stale(hub, WEB) == ["n1", "n2"]
 
 
-@pytest.mark.parametrize("lag_s", [0.0, 0.2, 0.3, 0.35, 0.4, 0.5])
+@pytest.mark.parametrize("lag_s", [0.35, *(pytest.param(each, marks=pytest.mark.ci) for each in (0.0, 0.2, 0.3, 0.4, 0.5))])
 @in_virtual_time
 async def test_a_kept_answer_is_not_used_while_a_server_without_a_leader_is_about_to_answer(lag_s: float) -> None:
     """The leader hangs, and the others are in an election."""
@@ -66,7 +64,7 @@ async def test_a_kept_answer_is_not_used_while_a_server_without_a_leader_is_abou
         assert await stale(hub, WEB) == ["n1", "n2"]
 
 
-@pytest.mark.parametrize("leaderless_s", [3.0, 4.0, 9.0, 10.0])
+@pytest.mark.parametrize("leaderless_s", [4.0, *(pytest.param(each, marks=pytest.mark.ci) for each in (3.0, 9.0, 10.0))])
 @pytest.mark.parametrize("fault", ["dead", "hangs"])
 @in_virtual_time
 async def test_a_server_that_fails_while_there_is_no_leader_is_left_before_a_kept_answer_is_used(fault: str, leaderless_s: float) -> None:
@@ -89,7 +87,7 @@ async def test_a_server_that_fails_while_there_is_no_leader_is_left_before_a_kep
             await asyncio.sleep(0.1)
 
 
-@pytest.mark.parametrize("is_old", [False, True], ids=["today", "0.2"])
+@pytest.mark.parametrize("is_old", [False, pytest.param(True, marks=pytest.mark.ci)], ids=["today", "0.2"])
 @in_virtual_time
 async def test_the_server_that_is_left_answers_about_names_and_lists_for_as_long_as_it_is_alone(*, is_old: bool) -> None:
     async with running(is_old=is_old) as (world, hub, left):
@@ -146,7 +144,7 @@ async def test_a_server_that_lags_denies_no_name_and_its_answers_have_no_leader_
         assert (await hub.read([WEB], Consistency.STALE)).contact.known_leader
 
 
-@pytest.mark.parametrize("is_old", [False, True], ids=["today", "0.2"])
+@pytest.mark.parametrize("is_old", [False, pytest.param(True, marks=pytest.mark.ci)], ids=["today", "0.2"])
 @in_virtual_time
 async def test_the_server_that_is_left_vouches_for_a_token_and_calls_no_new_one_invalid(*, is_old: bool) -> None:
     async with running(is_old=is_old, down_policy=DownPolicy.KEEP) as (world, hub, left):
@@ -159,7 +157,7 @@ async def test_the_server_that_is_left_vouches_for_a_token_and_calls_no_new_one_
             await hub.callers.rights("new")
 
 
-@pytest.mark.parametrize("is_old", [False, True], ids=["today", "0.2"])
+@pytest.mark.parametrize("is_old", [False, pytest.param(True, marks=pytest.mark.ci)], ids=["today", "0.2"])
 @in_virtual_time
 async def test_the_server_that_is_left_brings_back_no_token_that_the_hub_saw_deleted(*, is_old: bool) -> None:
     async with running(is_old=is_old, down_policy=DownPolicy.KEEP) as (world, hub, left):

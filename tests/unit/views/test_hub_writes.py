@@ -20,8 +20,6 @@ from tests.support.waiting import until
 from .conftest import World
 from .fake_catalog import NOT_READY, service_topic
 
-pytestmark = pytest.mark.ci
-
 WEB = service_topic("web")
 
 
@@ -72,6 +70,7 @@ async def test_after_a_write_no_barrier_is_asked_for_where_the_catalog_says_by_i
     assert len(catalog.barriers) == asked + 1, "an older catalog is asked"
 
 
+@pytest.mark.ci
 async def test_a_write_waits_for_the_word_that_the_views_show_it_but_not_for_long(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     if world.transport != "socket":
         pytest.skip("a catalog in the process is asked")
@@ -106,6 +105,7 @@ async def test_a_write_does_not_wait_for_a_message_behind_the_one_that_is_on_its
         await hub.show(index + 1)
 
 
+@pytest.mark.ci
 async def test_writes_of_one_turn_go_out_together_and_in_order(world: World) -> None:
     await world.add_catalog()
     hub = await world.add_hub()
@@ -278,3 +278,13 @@ async def test_an_index_of_another_datacenter_costs_only_one_barrier(world: Worl
     before = len(catalog.barriers)
     assert not await hub.caught_up(world.cluster.index + 1000, timeout_s=1.0)
     assert len(catalog.barriers) <= before + 1
+
+
+async def test_a_write_that_is_cancelled_before_it_is_sent_is_never_done(world: World) -> None:
+    catalog = await world.add_catalog()
+    hub = await world.add_hub()
+    write = asyncio.create_task(hub.write(registration("n1")))
+    asyncio.get_running_loop().call_soon(write.cancel)
+    await asyncio.wait([write])
+    await hub.write(registration("n2"), request_id=b"2" * 16)
+    assert catalog.request_ids == [b"2" * 16]

@@ -2,8 +2,9 @@
 
 import itertools
 
+from rostra.common.model.catalog import Node
 from rostra.common.model.history import Place, Relation
-from rostra.common.model.topics import NODES, Topic, TopicKind
+from rostra.common.model.topics import NODES, Entry, Topic, TopicKind
 from rostra.common.role_clients.messages import SnapshotPart
 from rostra.views.node_names import NodeNames
 from rostra.views.subscriptions.table import Subscriptions
@@ -31,3 +32,16 @@ def test_the_list_denies_no_name_until_its_server_has_caught_up():
 
     subscriptions.history.reached(Place(50, 500))
     assert names.list_for(MISSING, 0.0) is nodes
+
+
+def test_an_idle_list_stays_until_the_names_that_it_answered_are_fetched_for_an_outage():
+    subscriptions = Subscriptions(itertools.count(1), max_topics=8, idle_s=60.0)
+    names = NodeNames(subscriptions, population=lambda: 0, idle_s=60.0)
+    subscriptions.open("cluster")
+    nodes, node = subscriptions.get_or_add(NODES, 0.0), Topic(TopicKind.NODE, "n1")
+    subscriptions.snapshot(SnapshotPart(nodes.number, 40, (Entry("n1", 40, Node("n1", "10.0.0.1")),)))
+    assert names.list_for(node, 0.0) is nodes
+    names.sweep(100.0)
+    subscriptions.sweep(100.0)
+    assert subscriptions.holds(nodes)
+    assert names.due(100.0) == [node]

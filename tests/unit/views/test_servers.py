@@ -254,3 +254,11 @@ async def test_what_needs_no_leader_leaves_a_silent_server_if_there_is_another(r
 
     servers = Servers(FixedUpstreams(views.upstreams), views, 7.0, random.Random(1))
     assert await servers.ask(attempt, Repeat.AT_EACH_SERVER) == expected
+
+
+@in_virtual_time
+async def test_an_agent_that_has_just_started_waits_for_its_first_catalog() -> None:
+    views = Views()
+    views.upstream = ""
+    asyncio.get_running_loop().call_later(0.1, setattr, views, "upstream", "first")
+    assert await servers_of(Channel(), views=views).connection() is views.connection

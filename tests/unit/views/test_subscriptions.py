@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Callable
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,9 +15,9 @@ from rostra.common.model.topics import NODES, SERVICES, Entry, Topic, TopicKind,
 from rostra.common.role_clients.messages import Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import NoLeader, NotReady, Resync
 from rostra.views.barriers import Barrier
-from rostra.views.subscriptions.confirmations import RECENT_S
+from rostra.views.subscriptions.confirmations import MAX_IN_FLIGHT, RECENT_S
 from rostra.views.subscriptions.kept import MAX_MISSING
-from rostra.views.subscriptions.subscription import TopicSubscription
+from rostra.views.subscriptions.subscription import Pins, TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
 
 WEB = Topic(TopicKind.SERVICE, "web")
@@ -430,3 +431,73 @@ def test_a_name_that_is_read_faster_than_it_is_answered_is_subscribed_despite_ra
         subscriptions.ask(WEB, 0.0).pins += 1
         replaced = sent(subscriptions)
     assert replaced == [], "each read would discard the answer for all earlier ones"
+
+
+def test_an_answer_of_a_former_cluster_does_not_serve_while_it_is_asked_again(subscriptions: Subscriptions) -> None:
+    subscriptions.open(CLUSTER)
+    answer(subscriptions, WEB, "a")
+    subscriptions.close()
+    assert subscriptions.ask(WEB, 0.0) is subscriptions.kept(WEB)
+    subscriptions.open(OTHER_CLUSTER)
+    assert subscriptions.kept(WEB) is None
+
+
+def test_a_confirmed_answer_still_serves_after_a_move_to_a_server_that_tells_no_changes(subscriptions: Subscriptions) -> None:
+    subscriptions.open(CLUSTER, tells_changes=True)
+    answer(subscriptions, WEB, "a")
+    subscriptions.confirmations.heard_at = 10 * RECENT_S
+    subscriptions.close()
+    subscriptions.open(CLUSTER)
+    assert subscriptions.kept(WEB) is not None
+
+
+def test_confirmations_that_a_lost_server_owes_are_requested_from_the_next(subscriptions: Subscriptions) -> None:
+    subscriptions.open(CLUSTER)
+    for number in range(MAX_IN_FLIGHT):
+        answer(subscriptions, Topic(TopicKind.SERVICE, f"s{number}"), "a")
+    for _ in range(2):
+        subscriptions.close()
+        subscriptions.open(CLUSTER, tells_changes=True)
+        assert len(subscriptions.confirmations.take(subscriptions.history.name)) == MAX_IN_FLIGHT
+
+
+def test_a_key_that_is_released_before_its_turn_is_never_subscribed(subscriptions: Subscriptions) -> None:
+    subscriptions.open(CLUSTER)
+    subscriptions.get_or_add(key_topic(b"a"), 0.0)
+    subscriptions.sweep(700.0)
+    assert sent(subscriptions) == []
+
+
+@pytest.mark.parametrize("gives_up", [False, True])
+def test_a_topic_stays_until_its_last_reader_has_left(subscriptions: Subscriptions, *, gives_up: bool) -> None:
+    subscriptions.open(CLUSTER)
+    with Pins() as first:
+        web = first.add(subscriptions.get_or_add(WEB, 0.0))
+        with Pins() as second:
+            second.add(web)
+            if gives_up:
+                second.remove(web)
+        subscriptions.sweep(700.0)
+        assert subscriptions.holds(web)
+    subscriptions.sweep(700.0)
+    assert not subscriptions.holds(web)
+
+
+def test_the_entries_of_snapshots_and_deltas_are_translated(subscriptions: Subscriptions) -> None:
+    subscriptions.translate = lambda each: entry(each.key.upper(), 10)
+    subscriptions.open(CLUSTER)
+    web = subscriptions.get_or_add(WEB, 0.0)
+    subscriptions.snapshot(SnapshotPart(web.number, 10, (entry("a", 10),)))
+    subscriptions.delta(Delta(web.number, 11, (entry("b", 11),)))
+    assert [each.key for each in web.view.entries()] == ["A", "B"]
+
+
+def test_direct_reads_follow_the_catalog_and_record_its_place_for_the_next_server(subscriptions: Subscriptions) -> None:
+    near = SimpleNamespace(
+        version=lambda _: (near.place.index,), read=lambda *_: SnapshotPart(0, near.place.index, (entry("a", near.place.index),))
+    )
+    subscriptions.open(CLUSTER)
+    for index in (10, 10, 11, 11):
+        near.place = Place(index, 500)
+        assert subscriptions.read_near(WEB, near, 0.0).get("a") == entry("a", index)
+        assert subscriptions.history.place == near.place

@@ -17,7 +17,7 @@ from rostra.errors import Busy, NoLeader, RostraError
 from rostra.views import token_watch
 from rostra.views.callers import Callers, DownPolicy
 from rostra.views.token_watch import TokenWatch
-from tests.support.virtual_time import in_virtual_time
+from tests.support.virtual_time import in_virtual_time, stopped_clock
 
 
 def grants(rules: str) -> bytes:
@@ -211,3 +211,30 @@ async def test_the_permissions_of_a_deleted_token_are_freed_but_its_rules_outlas
     assert (len(parsed.tokens), len(parsed.policies)) == (1, 1)
     await server.say("web", None, 12)
     assert (len(parsed.tokens), len(parsed.policies)) == (0, 0)
+
+
+async def test_tokens_that_share_their_grants_are_bounded_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(token_watch, "MIN_TOKENS", 1)
+    monkeypatch.setattr(token_watch, "MAX_BYTES", token_watch.GRANTS_BYTES + 3 * token_watch.TOKEN_BYTES)
+    server = Server()
+    for secret in "abcdef":
+        await server.learn(secret)
+    assert len(server.listen()) <= 3
+
+
+@pytest.mark.parametrize("is_forgotten", [False, True], ids=["refreshed", "forgotten"])
+async def test_a_cached_token_that_is_refreshed_or_forgotten_waits_for_the_server(*, is_forgotten: bool) -> None:
+    server = Server()
+    callers = Callers(server.watch, "dc1", DownPolicy.KEEP)
+    await server.learn("secret", 'operator = "write"')
+    await callers.rights("secret")
+    if is_forgotten:
+        callers.forget_all()
+    with stopped_clock():
+        task = asyncio.create_task(callers.rights("secret") if is_forgotten else callers.refresh("secret"))
+        await settle()
+        assert not task.done()
+        await server.say("secret", 'operator = "read"')
+        await server.pass_barriers()
+        await task
+    assert not (await callers.rights("secret")).caller.allows(Resource.OPERATOR, Level.WRITE)

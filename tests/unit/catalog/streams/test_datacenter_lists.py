@@ -12,11 +12,14 @@ from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.v1.catalog_stream_pb2 import WatchRequest
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+from tests.support.virtual_time import in_virtual_time
+from tests.support.waiting import until
 
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..fake_gossip_servicer import FakeGossip
 from ..helpers import member
+from .dns_agent import agent_at, catalogs
 
 OWN, FAR = ("dc1", []), ("far", ["10.0.0.1:8300"])
 
@@ -73,3 +76,12 @@ async def test_a_server_without_a_wan_pool_lists_its_own_datacenter_with_the_hel
         while not stream.datacenters:
             await stream.receive()
         assert [each.name for each in stream.datacenters] == ["dc1"]
+
+
+@in_virtual_time
+async def test_a_hub_passes_the_list_on() -> None:
+    async with catalogs() as both, agent_at(both, "client") as agent:
+        names: set[str] = set()
+        agent.hub.follow_datacenters(lambda known: names.update(each.name for each in known or ()))
+        agent.server.role.stream_servicer.tell_contact()
+        await until(lambda: names == {"east", "west"})

@@ -19,6 +19,7 @@ from tests.support.virtual_time import in_virtual_time, run
 from tests.support.waiting import until
 
 from .dns_agent import PLACES, WEB, agent_at, catalogs, hide, result_of
+from .dns_client import dns_client
 
 NODES, SERVICES = ("a", "B", "c"), ("web", "Db")
 TOPICS = [*(Topic(TopicKind.SERVICE, name) for name in SERVICES), *(Topic(TopicKind.NODE, name) for name in NODES)]
@@ -137,3 +138,18 @@ async def test_a_client_of_another_version_gets_protobuf(layout: int, monkeypatc
     monkeypatch.delattr("rostra.common.role_clients.catalog_stream.unpack")
     async with catalogs() as both, agent_at(both, "client") as agent:
         assert result_of(await agent.dns("web.service")) == ("NOERROR", "10.0.0.1")
+
+
+@in_virtual_time
+async def test_a_consistent_question_is_answered_as_consistent() -> None:
+    async with catalogs() as both, agent_at(both, "client") as agent:
+        assert (await agent.reader.read((WEB,), Consistency.CONSISTENT)).consistency is Consistency.CONSISTENT
+
+
+@in_virtual_time
+async def test_an_answer_that_the_next_stream_has_confirmed_serves_in_an_outage() -> None:
+    async with dns_client() as client:
+        assert await client.node("a") == "10.0.0.1"
+        await client.reconnect()
+        await client.cut()
+        assert await client.node("a") == "10.0.0.1"

@@ -34,8 +34,6 @@ from ..helpers import check, op, registration
 from .watching import AddHub
 from .watching import add_hub as add_hub
 
-pytestmark = pytest.mark.ci
-
 WEB = Topic(TopicKind.SERVICE, "web")
 LARGE = bytes(100_000)
 
@@ -74,6 +72,7 @@ def bytes_of(name: str) -> float:
     return REGISTRY.get_sample_value("rostra_views_bytes", {"of": name}) or 0.0
 
 
+@pytest.mark.ci
 async def test_a_watch_of_names_brings_no_values(leader: World, add_hub: AddHub) -> None:
     for number in range(5):
         await leader.role.writes.write(op("set", b"app/prod/%d" % number, LARGE))
@@ -86,6 +85,7 @@ async def test_a_watch_of_names_brings_no_values(leader: World, add_hub: AddHub)
     assert (await woken).views[0].index == index
 
 
+@pytest.mark.ci
 async def test_narrow_topics_show_only_what_the_token_may_see(guarded: World, add_hub: AddHub) -> None:
     hub = add_hub(guarded, down_policy=DownPolicy.KEEP)
     topics = (key_names_topic(b"", b"/"), Topic(TopicKind.SESSION, SESSION), Topic(TopicKind.NODE_SESSIONS, "N1"))
@@ -97,6 +97,7 @@ async def test_narrow_topics_show_only_what_the_token_may_see(guarded: World, ad
         assert [keys(await read_as(hub, secret, topic)) for topic in topics] == expected
 
 
+@pytest.mark.ci
 async def test_an_older_server_is_asked_for_the_larger_topic(leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch) -> None:
     await leader.role.writes.write(op("set", b"app/x"))
     hub, names = add_hub(leader), key_names_topic(b"", b"/")
@@ -115,6 +116,7 @@ async def test_an_older_server_is_asked_for_the_larger_topic(leader: World, add_
     assert (await read(hub, names)).topic == keys_topic(b"")
 
 
+@pytest.mark.ci
 async def test_a_topic_that_is_sent_again_holds_up_only_its_own_readers(
     leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -141,6 +143,7 @@ async def test_a_topic_that_is_sent_again_holds_up_only_its_own_readers(
     assert "t/big" in await read(hub, tree)
 
 
+@pytest.mark.ci
 async def test_a_large_service_arrives_although_its_first_reader_gives_up(
     leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -159,6 +162,7 @@ async def test_a_large_service_arrives_although_its_first_reader_gives_up(
     assert keys(await read(hub, WEB)) == ["n1\0web"]
 
 
+@pytest.mark.ci
 async def test_a_topic_that_nobody_reads_stops_flowing(leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(table, "UNREAD_S", 0.0)
     hub, unread, watched = add_hub(leader), keys_topic(b"t/"), key_topic(b"t/big")
@@ -172,6 +176,7 @@ async def test_a_topic_that_nobody_reads_stops_flowing(leader: World, add_hub: A
     await stop(watching)
 
 
+@pytest.mark.ci
 async def test_idle_views_give_way_and_the_largest_in_use_is_refused(leader: World, add_hub: AddHub) -> None:
     hub = add_hub(leader, limits=HubLimits(view_bytes=1_000_000))
     nodes = await read(hub, NODES)
@@ -193,6 +198,7 @@ async def test_idle_views_give_way_and_the_largest_in_use_is_refused(leader: Wor
     assert await read(hub, NODES) is nodes
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_estimated", [True, False])
 async def test_a_view_that_cannot_fit_is_refused_before_others_are_dropped(
     leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch, is_estimated: bool
@@ -206,6 +212,7 @@ async def test_a_view_that_cannot_fit_is_refused_before_others_are_dropped(
     assert await read(hub, NODES) is nodes
 
 
+@pytest.mark.ci
 async def test_tokens_that_see_the_same_share_their_views_until_they_do_not(guarded: World, add_hub: AddHub) -> None:
     hub = add_hub(guarded, down_policy=DownPolicy.KEEP)
     rules = 'node_prefix "n" {{ policy = "read" }} service "web" {{ policy = "read" }} node "own{0}" {{ policy = "read" }}'
@@ -222,6 +229,7 @@ async def test_tokens_that_see_the_same_share_their_views_until_they_do_not(guar
     assert size_of(views) == views[0].size + views[1].size
 
 
+@pytest.mark.ci
 async def test_discovery_does_not_wait_behind_many_watches(leader: World, add_hub: AddHub) -> None:
     hub = add_hub(leader, limits=HubLimits(max_topics=64))
     await read(hub, NODES)
@@ -254,6 +262,7 @@ def others_have_their_turns(world: World) -> Iterator[None]:
     turns._renew()
 
 
+@pytest.mark.ci
 async def test_a_stream_that_ends_while_its_keys_wait_in_line_leaves_no_subscription(leader: World) -> None:
     keys, servicer = [Subscribe(number, key_topic(b"%d" % number), 0, "") for number in (1, 2)], leader.role.stream_servicer
     before = leader.role.driver.publications.size
@@ -265,6 +274,7 @@ async def test_a_stream_that_ends_while_its_keys_wait_in_line_leaves_no_subscrip
     assert leader.role.driver.publications.size == before
 
 
+@pytest.mark.ci
 async def test_a_barrier_and_discovery_pass_a_batch_of_keys_at_the_server(leader: World) -> None:
     keys = [Subscribe(number, key_topic(b"%d" % number), 0, "") for number in range(1, 51)]
     async with CatalogStreamClient(leader.channel, IDENTITY, "test").watch() as stream:
@@ -279,6 +289,7 @@ async def test_a_barrier_and_discovery_pass_a_batch_of_keys_at_the_server(leader
     assert answered - {99} == set(range(2, 51))
 
 
+@pytest.mark.ci
 async def test_watchers_that_were_woken_together_find_their_views_again(leader: World, add_hub: AddHub) -> None:
     hub, topics = add_hub(leader, limits=HubLimits(max_topics=8)), [key_topic(b"%d" % number) for number in range(40)]
     watches = [watch(hub, topic, 10**6) for topic in topics]
@@ -290,6 +301,7 @@ async def test_watchers_that_were_woken_together_find_their_views_again(leader: 
     assert int(hub.stats()["views"]["topics"]) < 40
 
 
+@pytest.mark.ci
 async def test_long_names_count_as_bytes_of_views(leader: World, add_hub: AddHub) -> None:
     hub = add_hub(leader, limits=HubLimits(view_bytes=100_000))
     for number in range(20):
@@ -297,6 +309,7 @@ async def test_long_names_count_as_bytes_of_views(leader: World, add_hub: AddHub
     assert 0 < int(hub.stats()["views"]["topics"]) <= 5
 
 
+@pytest.mark.ci
 async def test_texts_that_are_too_long_for_a_token_do_not_end_the_stream(guarded: World, add_hub: AddHub) -> None:
     hub = add_hub(guarded, down_policy=DownPolicy.KEEP)
     await read(hub, NODES)

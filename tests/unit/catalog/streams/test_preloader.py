@@ -178,7 +178,6 @@ async def test_without_allow_stale_no_preloaded_view_answers_in_an_outage():
         assert (await resolve(client, "db"), await client.node("host1")) == (["SERVFAIL"], "SERVFAIL")
 
 
-@ci
 @in_virtual_time
 async def test_a_reload_ends_and_resumes_the_preloading():
     async with preloading(instance("db")) as client:

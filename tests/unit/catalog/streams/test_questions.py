@@ -39,8 +39,6 @@ from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..guarded import MANAGEMENT, settings, start, token
 
-pytestmark = pytest.mark.ci
-
 DEFAULT, STALE = Consistency.DEFAULT, Consistency.STALE
 READS_ALL = " ".join(f'{kind}_prefix "" {{ policy = "read" }}' for kind in ("service", "node", "key"))
 NODE_ID = "5a1c0d52-91d4-4c0f-9d0e-0d9b1a4a2f12"
@@ -98,6 +96,7 @@ async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
     await stop(bench.world.task)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("consistency", [DEFAULT, STALE])
 async def test_a_name_is_subscribed_only_at_its_third_read_and_never_beside_the_catalog(bench: Bench, consistency: Consistency) -> None:
     publishers = len(bench.world.role.driver.publications)
@@ -110,6 +109,7 @@ async def test_a_name_is_subscribed_only_at_its_third_read_and_never_beside_the_
     assert bench.published == (set() if bench.is_near else {"web"})
 
 
+@pytest.mark.ci
 async def test_random_names_share_messages_and_leave_nothing_at_the_server(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     publishers, messages, read = len(bench.world.role.driver.publications), [], WatchStream.read
     monkeypatch.setattr(WatchStream, "read", lambda stream: messages.append(stream) or read(stream))
@@ -118,6 +118,7 @@ async def test_random_names_share_messages_and_leave_nothing_at_the_server(bench
     assert len(messages) < 50
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("service", ["web", "new"])
 async def test_a_watch_goes_on_from_an_answer_and_misses_no_change(bench: Bench, service: str) -> None:
     topics, reader = (Topic(TopicKind.SERVICE, service),), bench.reader()
@@ -130,6 +131,7 @@ async def test_a_watch_goes_on_from_an_answer_and_misses_no_change(bench: Bench,
     assert bench.published == {service}
 
 
+@pytest.mark.ci
 async def test_a_large_service_is_subscribed_at_once(bench: Bench) -> None:
     commands = [Registration(Node("n1", "10.0.0.1"), service=Service(f"{number}", "wide")) for number in range(MAX_LISTED + 1)]
     for first in range(0, len(commands), 32):
@@ -138,6 +140,7 @@ async def test_a_large_service_is_subscribed_at_once(bench: Bench) -> None:
     assert bench.published == {"wide"}
 
 
+@pytest.mark.ci
 async def test_a_node_is_found_in_any_case_and_only_its_id_needs_the_list(bench: Bench) -> None:
     await bench.world.role.writes.write(Registration(Node("Far", "10.0.0.2", NODE_ID)))
     for asked, published in (("FAR", set()), (NODE_ID, {"NODES", "Far"})):
@@ -145,12 +148,14 @@ async def test_a_node_is_found_in_any_case_and_only_its_id_needs_the_list(bench:
         assert ([node.name for node in reading.views[0].values()], bench.published) == (["Far"], published)
 
 
+@pytest.mark.ci
 async def test_each_token_gets_its_part(bench: Bench) -> None:
     await bench.register("n2", "Web")
     secret = await token(bench.world, 'node "n2" { policy = "read" } service "Web" { policy = "read" }')
     assert [await bench.read("web", secret=each) for each in (MANAGEMENT, secret, "")] == [["n1", "n2"], ["n2"], []]
 
 
+@pytest.mark.ci
 async def test_without_a_server_an_answered_name_is_answered_and_any_other_is_unknown(bench: Bench) -> None:
     await bench.register("n1", "db")
     assert [await bench.read(name, STALE) for name in ("web", "missing")] == [["n1"], []]
@@ -163,6 +168,7 @@ async def test_without_a_server_an_answered_name_is_answered_and_any_other_is_un
     assert bench.published == set()
 
 
+@pytest.mark.ci
 async def test_a_released_topic_is_still_answered_without_a_server(bench: Bench) -> None:
     await bench.reader().wait((Topic(TopicKind.SERVICE, "web"),), lambda _: True, timeout_s=20)
     bench.hub._subscriptions.sweep(asyncio.get_running_loop().time() + 1000)
@@ -171,7 +177,7 @@ async def test_a_released_topic_is_still_answered_without_a_server(bench: Bench)
     assert await bench.read("web", STALE) == ["n1"]
 
 
-@pytest.mark.parametrize("is_cut", [False, True])
+@pytest.mark.parametrize("is_cut", [pytest.param(False, marks=pytest.mark.ci), True])
 async def test_what_the_anonymous_token_may_no_longer_see_is_not_shown_from_an_earlier_answer(bench: Bench, is_cut: bool) -> None:
     async def allow(*policies: Link) -> None:
         await bench.world.role.writes.write(SetAccess(Token(ANONYMOUS_TOKEN, "anonymous", policies=policies)))
@@ -187,6 +193,7 @@ async def test_what_the_anonymous_token_may_no_longer_see_is_not_shown_from_an_e
         assert await bench.read("web", STALE, secret="") == []
 
 
+@pytest.mark.ci
 async def test_dns_needs_no_list_and_without_a_server_denies_nothing(bench: Bench) -> None:
     async def codes(*names: str, qtype: str = "A", **changed: float) -> list[str]:
         limits, rng = DnsSettings(**changed), random.Random(1)
@@ -233,6 +240,7 @@ async def spoil(bench: Bench, twin: Token, how: str, monkeypatch: pytest.MonkeyP
         await bench.world.role.writes.write(RemoveAccess(AccessKind.TOKEN, twin.accessor_id))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("how", ["deleted", "changed", "expired"])
 @pytest.mark.parametrize("consistency", [DEFAULT, STALE])
 async def test_the_tokens_of_others_fail_no_read(bench: Bench, monkeypatch: pytest.MonkeyPatch, how: str, consistency: Consistency) -> None:
@@ -246,6 +254,7 @@ async def test_the_tokens_of_others_fail_no_read(bench: Bench, monkeypatch: pyte
         assert len((await bench.reader(own).read((topic,), consistency)).views[0]) == 1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("how", ["deleted", "changed"])
 async def test_a_view_goes_on_when_the_token_of_its_subscription_ends(bench: Bench, monkeypatch: pytest.MonkeyPatch, how: str) -> None:
     own = await token(bench.world, READS_ALL)
