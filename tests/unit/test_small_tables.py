@@ -10,7 +10,9 @@ from rostra.gateway.reads.resultsets import ResultSets
 from tests.support.small_tables import SIZE, TABLES, shrink_tables
 
 ROOT = Path(__file__).parents[2]
-FORGETS = re.compile(r"(?:if|while) len\(self[\w.]*\) >=? (MAX_\w+|self\._limit)\b.*\n.*(?:\.clear\(|\.pop\w*\(|next\(iter\(|del )")
+FORGETS = re.compile(
+    r"(?:if|while) len\(self[\w.]*\) >=? (MAX_\w+|self\._limit)\b.*\n.*(?:\.clear\(|\.pop\w*\(|\._forget_oldest\(|next\(iter\(|del )"
+)
 """The usual form of a table that forgets: a comparison of its length, and a removal in the next line."""
 
 
