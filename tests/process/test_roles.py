@@ -160,7 +160,13 @@ CAUSES = {
 
 @pytest.mark.parametrize("role", CAUSES)
 def test_without_a_leader_or_a_catalog_default_reads_and_writes_fail_within_the_hold_time_then_at_once(six: Deployment, role: str) -> None:
+    def knows_leader() -> bool:
+        return six.api.get("/v1/catalog/services?stale").headers["X-Consul-KnownLeader"] == "true"
+
+    eventually(knows_leader, BACK_WITHIN_S, "the gateway knows the leader")
     six.running[role].kill()
+    # Only an expired barrier makes later reads fail at once. A read that overtakes the news of the loss may wait for its list instead.
+    eventually(lambda: not knows_leader(), 5.0, "the gateway has noticed the loss")
     first = fails_within(six, "GET", "/v1/catalog/nodes", None, HOLD_S + ERROR_WITHIN_S)
     assert first.text == f"rpc error getting client: {CAUSES[role]}"
     again = fails_within(six, "GET", "/v1/catalog/nodes?consistent", None, ERROR_WITHIN_S)
