@@ -160,7 +160,11 @@ def test_a_flood_of_one_route(server, path):
                     assert answer.status == 200
 
     for _ in range(3):
-        flood(1)  # imports modules, and subscribes to the views
+        flood(1)  # imports modules
+    if "node-meta" in path:
+        # Only a flood subscribes to all services. Until their views are loaded, their readers and new watches wait behind them.
+        with server.taking_turns(["/v1/kv/0/0?stale", "/v1/health/service/other{}?stale", "/v1/status/leader"]):
+            flood(40)
     with server.taking_turns([*SHORT, "/v1/status/leader"]):
         flood(40)
 
