@@ -35,17 +35,16 @@ def hold_signals() -> None:
 
 class SignalHandlers:
     """Handles the signals of a running process (docs/reference/agent-lifecycle.md#start-stop-reload). ``is_agent`` is false for
-    ``rostra ROLE``, which never takes its node out of the cluster at Ctrl-C. Neither does an agent with only DNS or the gateway, such
-    as a DNS worker."""
+    ``rostra ROLE``, which never takes its node out of the cluster at Ctrl-C. Neither does a DNS worker."""
 
     def __init__(self, process: ProcessContext, built: Composition, manager: Manager, *, is_agent: bool) -> None:
-        from rostra.agent.config.roles import WITHOUT_DOOR
+        from rostra.agent.workers import WORKER_VARIABLE
 
         self.is_stopping = False
         self._process = process
         self._built = built
         self._manager = manager
-        self._is_agent = is_agent and not WITHOUT_DOOR.issuperset(process.settings.roles.run)
+        self._is_agent = is_agent and WORKER_VARIABLE not in os.environ
         self._tasks: set[asyncio.Task[None]] = set()
 
     def install(self) -> None:

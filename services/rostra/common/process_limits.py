@@ -39,7 +39,7 @@ def set_agent_limits() -> None:
 def start_program(args: Sequence[str], **options: Any) -> subprocess.Popen[bytes]:
     """``subprocess.Popen`` with the umask and the limit that the agent was started with.
 
-    A child inherits the present limit, so the agent lowers its own limit during the start. This is harmless if the last ``SPARE_FILES``
+    A child inherits the current limit, so the agent lowers its own limit during the start. This is harmless if the last ``SPARE_FILES``
     descriptors below the limit are free. Otherwise the agent sets the child's limit just after its start.
     ``preexec_fn`` is not used, because it would copy the whole agent each time."""
     if _open_files is None or _open_files[0] == _open_files[1]:
