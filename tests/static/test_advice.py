@@ -30,7 +30,7 @@ FOLLOWED = {
     "advice/test_identity.py::test_a_copy_of_a_client_becomes_a_node_of_its_own": [("model/troubles.py", "is a copy, keep it")],
     "advice/test_identity.py::test_a_copy_of_a_server_joins_with_an_empty_directory": [("raft/role.py", "A new server must start")],
     "advice/test_identity.py::test_a_stray_server_joins_and_its_own_data_survives": [("model/troubles.py", "To let it join")],
-    "advice/test_identity.py::test_a_removed_node_is_admitted_again_with_its_services": [("model/troubles.py", "folder admission")],
+    "advice/test_identity.py::test_a_removed_node_is_admitted_again_with_its_services": [("model/troubles.py", "directory admission")],
     "advice/test_identity.py::test_a_node_moves_to_another_cluster_and_its_old_directory_still_works": [
         ("admission/reporter.py", "To move this node to another cluster"),
         ("config/admission.py", "the invitation is of another cluster"),

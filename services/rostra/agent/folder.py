@@ -44,13 +44,13 @@ class DataFolder:
             make_folder(path)
             _require_writable(path)
         except FileExistsError:
-            raise RostraError(f"data folder {path}: it is a file, not a folder") from None
+            raise RostraError(f"data directory {path}: it is a file, not a directory") from None
         except PermissionError as error:
             raise RostraError(
-                f"data folder {path}: {error.strerror}: the user that rostra runs as ({_user()}) must be able to write there"
+                f"data directory {path}: {error.strerror}: the user that rostra runs as ({_user()}) must be able to write there"
             ) from None
         except OSError as error:
-            raise RostraError(f"data folder {path}: {error.strerror}") from None
+            raise RostraError(f"data directory {path}: {error.strerror}") from None
         if path.stat().st_mode & stat.S_IWOTH:
             log.warning("everybody on this machine can write to the data folder", extra={"folder": path, "advice": f"chmod o-w {path}"})
         is_shared = WITHOUT_DOOR.issuperset(roles)
@@ -113,7 +113,7 @@ class DataFolder:
             self._locks.append(lock_file(self.path / f"{role}.lock", is_shared=is_shared))
         except Taken as owner:
             self.release()
-            raise RostraError(f"data folder {self.path}: {owner} runs the role {role} on it") from None
+            raise RostraError(f"data directory {self.path}: {owner} runs the role {role} on it") from None
 
     def _free_name(self, role: str) -> str:
         for number in range(1, MAX_OF_A_ROLE + 1):
@@ -121,7 +121,7 @@ class DataFolder:
                 self._locks.append(lock_file(self.path / f"{role}-{number}.lock"))
                 return role if number == 1 else f"{role}-{number}"
         self.release()
-        raise RostraError(f"data folder {self.path}: {MAX_OF_A_ROLE} processes run the role {role} on it, and no more can")
+        raise RostraError(f"data directory {self.path}: {MAX_OF_A_ROLE} processes run the role {role} on it, and no more can")
 
 
 def _require_writable(path: Path) -> None:

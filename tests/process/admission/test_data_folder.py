@@ -119,7 +119,7 @@ def name_the_id(node: Node, message: str, file: Path) -> None:
 
 def move_away(node: Node, message: str, file: Path) -> None:
     """Removes the folders that the message names. A server has its cluster.json, and a client gets an invitation."""
-    (folders,) = re.findall(r"[Mm]ove the folders? (.*?) away", message)
+    (folders,) = re.findall(r"[Mm]ove the director(?:y|ies) (.*?) away", message)
     for folder in folders.split(" and "):
         shutil.rmtree(folder)
     node.start(*(() if node.flags == SERVER else (f"-invite={node.site.machines[1].invite()}",)))
@@ -150,7 +150,7 @@ class Refuses:
 
 
 REPLACED = Starts("a damaged file was replaced")
-NEW_LOG = Refuses("Move the folder", move_away)
+NEW_LOG = Refuses("Move the directory", move_away)
 NEW_MEMBER = Refuses("new invitation", move_away)
 BACKUPS = "backups/*"
 EXPECTED = {

@@ -38,7 +38,7 @@ def test_servers_and_clients_name_the_restore_which_ends_it(tmp_path: Path, chan
         assert "rostra snapshot restore" in said
         at_client = says(client, "identity", "have begun a new cluster")
         assert (at_client.startswith("critical"), "rostra snapshot restore" in at_client) == (True, True)
-        assert "folder admission" not in at_client + client.output
+        assert "directory admission" not in at_client + client.output
 
         newcomer = site.machine("newcomer").start(f"-invite={server.invite()}").serves()
         assert says(newcomer, "identity", "has begun empty").startswith("critical")

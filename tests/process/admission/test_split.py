@@ -80,7 +80,7 @@ def test_a_sole_server_outlives_rotations_lost_folders_and_the_loss_of_all_hosts
         front.destroy()
         server.start_on(front).serves()
         server.catalog.destroy()
-        server.start_on(server.catalog).processes[-1].wait_for_line("copy the folder admission", SOON_S)
+        server.start_on(server.catalog).processes[-1].wait_for_line("copy the directory admission", SOON_S)
         server.catalog.destroy()
         shutil.copytree(server.consensus.data / "admission", server.catalog.data / "admission")
         server.start_on(server.catalog)

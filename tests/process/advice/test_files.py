@@ -58,7 +58,7 @@ def test_servers_recover_from_a_corrupt_promise_and_a_corrupt_log(cluster):
         eventually((server.start(*flags).data / "consensus" / "journal").exists, SOON_S)
     third.kill()
     promise.write_bytes(bytes(10))
-    assert "never had a leader, move the folder" in third.start().refusal()
+    assert "never had a leader, move the directory" in third.start().refusal()
     second.kill()
     for server in (second, third):
         move_away(server.data / "consensus")
@@ -72,7 +72,7 @@ def test_servers_recover_from_a_corrupt_promise_and_a_corrupt_log(cluster):
     cluster.has_data(third.start())
 
     zero(stop(third).data / "consensus" / "log.mdb")
-    move_away(*re.findall(r"Move the folder (\S+) away. If other servers have the Raft log, start this one", third.start().refusal()))
+    move_away(*re.findall(r"Move the directory (\S+) away. If other servers have the Raft log, start this one", third.start().refusal()))
     third.start(*cluster.joining(as_server=True))
     cluster.has_data(*servers)
     eventually(lambda: first.api.get("/v1/operator/autopilot/health").json()["FailureTolerance"] == 1, SOON_S)
@@ -85,7 +85,7 @@ def test_a_server_with_auto_encrypt_replaces_its_corrupt_client_ca(cluster):
     server = cluster.start(pki.block(more="verify_incoming = true"), "-hcl=auto_encrypt { allow_tls = true }")
     client = cluster.add("client", "-hcl=auto_encrypt { tls = true }")
     zero(stop(server).data / "admission" / "authority-key.pem")
-    move_away(*re.findall(r"move the folder (\S+) away, and start again", server.start().refusal()))
+    move_away(*re.findall(r"move the directory (\S+) away, and start again", server.start().refusal()))
     cluster.has_data(server.start(), client)
 
 

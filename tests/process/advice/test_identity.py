@@ -81,7 +81,7 @@ def test_a_removed_node_is_admitted_again_with_its_services(secure, as_server):
     node = secure.add("node", as_server=as_server)
     register(node, "web")
     server.cli("node", "remove", "node")
-    said = advises(node, "identity", "move the folder admission out of its data directory")
+    said = advises(node, "identity", "move the directory admission out of its data directory")
 
     node.kill()
     move_away(node.data / "admission")

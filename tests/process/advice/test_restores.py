@@ -54,7 +54,7 @@ def test_the_only_server_replaces_its_corrupt_log_with_a_backup(cluster):
     said = server.start().refusal()
     assert "If it was the only one, start it and restore a backup" in said
 
-    move_away(*re.findall(r"Move the folder (\S+) away", said))
+    move_away(*re.findall(r"Move the directory (\S+) away", said))
     server.start()
     cluster.restore(backup)
     cluster.has_data(server)
@@ -68,7 +68,7 @@ def test_the_only_server_replaces_its_corrupt_credentials_and_restores_a_backup(
     said = server.start().refusal()
     assert "If no other server has the Raft log, restore a backup" in said
 
-    move_away(*re.findall(r"move the folders (\S+) and (\S+) away, and start with cluster.json", said)[0])
+    move_away(*re.findall(r"move the directories (\S+) and (\S+) away, and start with cluster.json", said)[0])
     server.start()
     secure.restore(backup)
     secure.has_data(server, client)
@@ -81,12 +81,12 @@ def test_a_server_of_init_recovers_from_nothing_but_its_own_directory(secure):
     server.serves().cli("kv", "put", "kept", secure.value)
     backup = scheduled_backup(secure, backups)
     zero(stop(server).data / "consensus" / "log.mdb")
-    move_away(*re.findall(r"Move the folder (\S+) away", server.start().refusal()))
+    move_away(*re.findall(r"Move the directory (\S+) away", server.start().refusal()))
     server.start().serves().cli("snapshot", "restore", str(backup))
     secure.has_data(server)
 
     zero(stop(server).data / "admission" / "node.json")
-    move_away(*re.findall(r"move the folders (\S+) and (\S+) away", server.start().refusal())[0])
+    move_away(*re.findall(r"move the directories (\S+) and (\S+) away", server.start().refusal())[0])
     assert "which stays as it is: use an empty directory" in server.start("-server", f"-init-from={backup}").refusal()
     use_new_directory(server)
     secure.has_data(server.start())

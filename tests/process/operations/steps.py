@@ -113,7 +113,7 @@ class Operations:
     def start_first(self, role):
         """The successor has the same volume."""
         old, new = self.own[role], self.own.create(role, self.own[role].volume)
-        self.own.logs(new, "DNS listening" if role == "dns" and not self.is_secure else "rostra: data folder")
+        self.own.logs(new, "DNS listening" if role == "dns" and not self.is_secure else "rostra: data directory")
         old.remove(signal.SIGTERM)
         self.own.use(new)
 

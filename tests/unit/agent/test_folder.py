@@ -25,7 +25,7 @@ def test_it_is_made_for_its_owner_only(tmp_path: Path) -> None:
 
 def test_what_is_no_folder_is_said_to_be_none(tmp_path: Path) -> None:
     (tmp_path / "data").touch()
-    with pytest.raises(RostraError, match="data: it is a file, not a folder"):
+    with pytest.raises(RostraError, match="data: it is a file, not a directory"):
         DataFolder(tmp_path / "data", [])
 
 

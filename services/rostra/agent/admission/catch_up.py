@@ -17,7 +17,7 @@ from rostra.common.role_clients.gossip import GossipClient
 
 log = logging.getLogger("rostra.agent")
 
-ADVICE: Final = "if no other catalog is running, stop this process, and copy the folder admission from another process of this server"
+ADVICE: Final = "if no other catalog is running, stop this process, and copy the directory admission from another process of this server"
 
 
 class CatchUp:

@@ -110,7 +110,7 @@ def _refuse_used_folder(settings: Settings) -> None:
             take_over(settings)  # it must be the first to write there
     elif is_in_consuls(data) or (data / "consensus").exists() or (settings.admission.init and (data / "gossip" / "lan.peers").exists()):
         flag = "-init" if settings.admission.init else "-invite" if settings.admission.invite else "-init-from"
-        raise RostraError(f"{flag}: the data folder {data} belongs to a cluster already, which stays as it is: use an empty directory")
+        raise RostraError(f"{flag}: the data directory {data} belongs to a cluster already, which stays as it is: use an empty directory")
 
 
 async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataFolder, open_log: OpenLog | None, environment: Environment) -> None:

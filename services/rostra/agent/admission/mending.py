@@ -194,7 +194,7 @@ class Mending:
         damaged = [file for file, read in readers.items() if file.exists() and not is_whole(file, read)]
         if self._settings.admission.issues and (lost := [file for file in damaged if file != folder.client_authorities]):
             raise RostraError(
-                f"{lost[0]} is damaged: move the folder {folder.path} away, and start again. This server then creates a new client CA, "
+                f"{lost[0]} is damaged: move the directory {folder.path} away, and start again. This server then creates a new client CA, "
                 "which applications must fetch again"
             )
         return damaged

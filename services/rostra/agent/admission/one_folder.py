@@ -39,7 +39,7 @@ def only_writer(settings: Settings) -> Iterator[None]:
     try:
         lock = lock_file(data / "admission.lock")
     except Taken as owner:
-        raise RostraError(f"data folder {data}: {owner} uses it. With -node-key-file, give each process its own -data-dir") from None
+        raise RostraError(f"data directory {data}: {owner} uses it. With -node-key-file, give each process its own -data-dir") from None
     try:
         yield
     finally:

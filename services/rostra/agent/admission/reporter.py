@@ -263,7 +263,7 @@ class Reporter:
             troubles.report(NEW_CLUSTER, "")
         else:
             troubles.clear(NEW_CLUSTER)
-            troubles.report(REFUSED, f"The folder is {self._keys.folder.path}.")
+            troubles.report(REFUSED, f"The directory is {self._keys.folder.path}.")
 
     async def _judge_file(self) -> None:
         """Warns once if the CA of the invitation or of ``cluster.json`` is still unknown."""

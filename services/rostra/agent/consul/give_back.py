@@ -45,7 +45,7 @@ def give_back(folder: Path) -> GivenBack:
     """Raises ``RostraError`` if an agent runs on the folder, or if Consul has newer registrations than rostra."""
     own = folder / OWN
     if not is_in_consuls(own) or not (own / RECEIPT).exists():
-        raise BadRequest(f"{folder} is no data folder of Consul that rostra has taken over, or it was given back already")
+        raise BadRequest(f"{folder} is no data directory of Consul that rostra has taken over, or it was given back already")
     if (folder / "serf").stat().st_uid != os.geteuid():
         raise BadRequest(f"Consul could not read the new files: run this command as the user that owns {folder / 'serf'}")
     require_stopped(folder)

@@ -62,7 +62,7 @@ def take_over(settings: Settings) -> None:
                 _build(own)
     except PermissionError as error:
         advice = "run rostra as the user that Consul ran as"
-        raise RostraError(f"Consul's data folder {own.parent} is not taken over: {error.filename}: {error.strerror}: {advice}") from None
+        raise RostraError(f"Consul's data directory {own.parent} is not taken over: {error.filename}: {error.strerror}: {advice}") from None
 
 
 def require_stopped(folder: Path) -> None:

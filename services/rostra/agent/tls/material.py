@@ -119,7 +119,7 @@ class _Reader:
                 self._problem("ca_path", self._settings.ca_path, (error.strerror or str(error)).lower())
                 return
             if not names:
-                self._problem("ca_path", self._settings.ca_path, "the folder contains no file")
+                self._problem("ca_path", self._settings.ca_path, "the directory contains no file")
             yield from (("ca_path", str(name)) for name in names)
 
     def _read(self, key: str, path: str) -> bytes | None:

@@ -46,7 +46,7 @@ def run(arguments: Sequence[str]) -> int:
     if reviewed is not None:
         forecast.add_configuration(reviewed)
     else:
-        forecast.not_checked.append("the configuration and the data folder: no file or directory was specified")
+        forecast.not_checked.append("the configuration and the data directory: no file or directory was specified")
     if options.snapshot:
         forecast.add_snapshot(Source(options.snapshot, key_file=options.key_file), reviewed.values if reviewed is not None else {})
     else:

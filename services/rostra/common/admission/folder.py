@@ -88,8 +88,8 @@ class AdmissionFolder:
         """The advice for a node that can no longer prove who it is. It keeps the node's ID, its registrations and its backups."""
         log = self.data / "consensus"
         if not (log.exists() or self.authority_key.exists()):
-            return f"move the folder {self.path} away, and start with a new invitation (rostra invite)"
-        folders = f"folders {self.path} and {log}" if log.exists() else f"folder {self.path}"
+            return f"move the directory {self.path} away, and start with a new invitation (rostra invite)"
+        folders = f"directories {self.path} and {log}" if log.exists() else f"directory {self.path}"
         return (
             f"move the {folders} away, and start with cluster.json or a new invitation (rostra invite -server). If no other server "
             "has the Raft log, restore a backup (docs/guides/operate/recovery.md)"

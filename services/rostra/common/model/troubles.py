@@ -176,7 +176,7 @@ KINDS: Final[Mapping[str, Kind]] = {
         "identity",
         True,
         "The servers refuse this node: it was removed, or its credential has expired.",
-        "If the node belongs to this cluster, stop the agent, move the folder admission out of its data directory (on a server, "
+        "If the node belongs to this cluster, stop the agent, move the directory admission out of its data directory (on a server, "
         "consensus too), and start it with a new invitation.",
     ),
     LOST_CLUSTER: Kind(

@@ -91,7 +91,7 @@ def refusal(folder: Path, reason: str) -> StorageDamaged:
     """The error with which a server ends: the reason with the name of the file, and the way out."""
     named = reason if f"{folder}{os.sep}" in reason else f"{folder / LOG_FILE}: {reason}"
     return StorageDamaged(
-        f"{named}. Move the folder {folder} away. If other servers have the Raft log, start this one without -bootstrap: it joins as a "
+        f"{named}. Move the directory {folder} away. If other servers have the Raft log, start this one without -bootstrap: it joins as a "
         "new server. If it was the only one, start it and restore a backup (docs/guides/operate/recovery.md)"
     )
 
@@ -131,7 +131,7 @@ def _check_promise(folder: Path) -> None:
     except (msgspec.MsgspecError, ValueError):
         raise StorageDamaged(
             f"{path} is damaged. If this server has been a member of its cluster, delete the file: nothing is lost. If the cluster has "
-            f"never had a leader, move the folder {folder} away on each server, and restart all servers"
+            f"never had a leader, move the directory {folder} away on each server, and restart all servers"
         ) from None
 
 

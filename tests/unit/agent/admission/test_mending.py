@@ -126,7 +126,7 @@ async def test_a_client_that_is_no_member_is_told_the_way_back(site):
     folder = client.keys.folder
     folder.write_papers(replace(folder.read_papers(), token=FILE.tokens.client_invitation))
     folder.certificate.write_bytes(b"")
-    with pytest.raises(RostraError, match=r"node\.pem: damaged.*no member.*move the folder .*admission away.*new invitation"):
+    with pytest.raises(RostraError, match=r"node\.pem: damaged.*no member.*move the directory .*admission away.*new invitation"):
         await client.start()
 
 
@@ -173,7 +173,7 @@ async def test_with_auto_encrypt_only_the_ca_of_a_server_needs_the_operator(tmp_
             await start(*node)
             assert files_of(caplog, mending.MENDED) == [file]
     for file in each_damage(tmp_path / "server" / "admission", ["authority.pem", "authority-key.pem"]):
-        with pytest.raises(RostraError, match=f"{file} is damaged: move the folder {file.parent} away"):
+        with pytest.raises(RostraError, match=f"{file} is damaged: move the directory {file.parent} away"):
             await start(*server)
         shutil.rmtree(file.parent)
         await start(*server)

@@ -117,7 +117,7 @@ def test_a_folder_of_authorities_counts_whole(pki: Pki, stranger: Pki) -> None:
 def test_an_empty_folder_of_authorities_is_refused(pki: Pki) -> None:
     (pki.folder / "none").mkdir()
     settings = msgspec.structs.replace(pki.settings(), ca_file="", ca_path=str(pki.folder / "none"))
-    assert problems(settings) == (f"tls.internal_rpc.ca_path {pki.folder}/none: the folder contains no file",)
+    assert problems(settings) == (f"tls.internal_rpc.ca_path {pki.folder}/none: the directory contains no file",)
 
 
 def test_a_reload_that_fails_changes_nothing(pki: Pki) -> None:

@@ -77,7 +77,7 @@ def test_the_start_is_refused_with_the_file_and_the_way_out(folder: Path, name: 
     with pytest.raises(StorageDamaged) as refused:
         role_on(folder)
     assert str(refused.value).startswith(str(folder / name))
-    assert f"Move the folder {folder} away" in str(refused.value)
+    assert f"Move the directory {folder} away" in str(refused.value)
 
 
 def test_a_whole_journal_starts_without_a_word(folder: Path, caplog: pytest.LogCaptureFixture) -> None:
