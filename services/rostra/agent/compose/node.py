@@ -185,6 +185,10 @@ def build_checks(
         from rostra.agent.layout.missing_flags import MissingFlags
 
         parts.append(MissingFlags(process, node, engine, views.hub if views else None))
+    if settings.external_checks.enabled and not wiring.is_here("local"):
+        from rostra.agent.layout.no_runner import NoRunner
+
+        parts.append(NoRunner(node.listed, is_replica=process.is_nodeless))
     return Component(parts=tuple(parts), measures=measures)
 
 

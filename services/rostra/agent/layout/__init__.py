@@ -8,5 +8,6 @@
 ``role_links``     checks the connections to consensus and the catalog on other hosts
 ``dev_folder``     the directory in which the services of a development node find each other
 ``without_local``  what the gateway serves on a node that does not run local; ``node_record`` registers such a node
+``no_runner``      warns that such a node runs no external checks
 ``log_disk``       the free space of a log that is apart from the role local
 """
