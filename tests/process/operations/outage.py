@@ -1,4 +1,4 @@
-"""The sentences of the guide's table "While it is down", each with its check."""
+"""The sentences of the process reference's table "While it is down", each with its check."""
 
 import queue
 import re
@@ -6,6 +6,7 @@ import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
 import dns.exception
 import grpc
@@ -18,10 +19,10 @@ from tests.support.pressure import extra_s
 from tests.support.waiting import eventually
 
 from ..harness.names import Resolver
-from ..pages.journey_scene import GUIDE
 from .containers import OUTSIDE
 from .server import NUMBERS
 
+REFERENCE = Path(__file__).parents[3] / "docs/reference/processes.md"
 FAILOVER_S = 10
 LATER_S = 45
 ADDRESS = "10.9.0.9"
@@ -29,9 +30,9 @@ CLAIMS = {}
 
 
 def claims_of(role, servers):
-    table = GUIDE.read_text().split("| While it is down |")[1]
+    table = REFERENCE.read_text().split("| While it is down |")[1]
     one, three = re.search(rf"^\| {role} \| (.*) \| (.*) \|$", table, re.MULTILINE).groups()
-    text = one if servers == 1 else three.replace("The same", one)
+    text = one if servers == 1 else three.replace("Same as one server", one)
     return [CLAIMS[each] for each in re.sub(r"\[(.*?)\]\(.*?\)", r"\1", text).split(". ")]
 
 

@@ -1,4 +1,4 @@
-"""The guide's table "While it is down" is true, and the fallback to other servers makes nothing worse."""
+"""The process reference's table "While it is down" is true, and the fallback to other servers makes nothing worse."""
 
 import pytest
 
