@@ -7,6 +7,7 @@ import re
 import subprocess
 from collections import Counter
 from functools import cache
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -129,13 +130,22 @@ def test_guides_and_examples_import_only_public_modules() -> None:
 def test_the_table_of_programs_has_the_versions_that_are_installed() -> None:
     pin = re.compile(r"(@?[a-z][\w/-]*)(?:\[\w+\])?(?:==?|@)(\d+\.[\d.]+)")
     helpers = {("psycopg", "3.3.10"), ("py-consul", "1.6.0")}  # only Patroni and Ansible use these
-    rows = re.findall(r"(?m)^\| `([^`]+)`[^|]*\| (\d[^|]*) \|.*\| `([^`]+)` \|$", texts()["docs/reference/programs.md"])
+    rows = re.findall(r"(?m)^\| `([^`]+)`[^|]*\| (\d[^|]*) \|.*\| `([^`]+)` \|$", texts()["tests/README.md"])
     listed = {(script, name, version) for name, versions, script in rows for version in re.findall(r"\d[\d.]+", versions)}
     scripts = {name: text for name, text in texts().items() if re.fullmatch(r"tests/interop/\w+/install", name)}
     pinned = {(script, *found) for script, text in scripts.items() for found in pin.findall(text) if found not in helpers}
     assert "nomad" in {name for _, name, _ in pinned}
     assert {each for each in pinned - listed if each[1] != "version"} == set()
     assert {(script, name, version) for script, name, version in listed if version not in texts()[script]} == set()
+
+
+def test_operators_are_given_the_versions_that_the_tests_run() -> None:
+    rows = re.findall(r"(?m)^\| ([^|]+) \| (\d[^|]*) \|", texts()["tests/README.md"])
+    tested = {pair for names, versions in rows for pair in product(re.findall(r"[\w@/-]+", names), re.findall(r"\d[\d.]+", versions))}
+    table = texts()["docs/reference/programs.md"].split("\n\n| ")[1].split("\n\n")[0]
+    named = set(re.findall(r"([\w@/-]+)`? (\d+\.[\d.]+)", table))
+    assert {"nomad", "Envoy"} <= {name for name, _ in named}
+    assert named - tested == set()
 
 
 def test_the_readme_starts_soon_and_the_manual_stays_short():
