@@ -34,6 +34,8 @@ from mkdocs.structure.pages import Page
 from mkdocs.utils import get_relative_url
 
 ROOT = Path(__file__).resolve().parents[2]
+# The pages in docs/ from which the menu is built, in its order.
+INDEXES = ("README.md", "contributing/README.md")
 # Pages outside docs/. They keep their paths in the site.
 OTHER_PAGES = ("deploy/README.md", "examples/README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 # The search is for users. It leaves out internals, and the contents, which have the words of every page.
@@ -77,16 +79,20 @@ def in_repository(page: str, link: str) -> str:
 
 
 def navigation(other_pages: list[str]) -> list[Any]:
-    """Returns the menu: the sections of docs/README.md with their links. A page that is named twice stays in the later section."""
+    """Returns the menu: the sections of the indexes with their links. A page that is named twice stays in the later section."""
     places = {"README.md": ("", "Contents")}
-    section = ""
-    for heading, title, link in re.findall(r"(?m)^## (.+)|\[([^]]+)\]\(([^):#]+\.md)\)", (ROOT / "docs/README.md").read_text()):
-        if heading:
-            section = heading
-        else:
-            page = link.removeprefix("../")
-            places.pop(page, None)
-            places[page] = (section, title)
+    for index in INDEXES:
+        file = ROOT / "docs" / index
+        if not file.exists():
+            continue
+        section = ""
+        for heading, title, link in re.findall(r"(?m)^## (.+)|\[([^]]+)\]\(([^):#]+\.md)\)", file.read_text()):
+            if heading:
+                section = heading
+            else:
+                page = in_repository(index, link).removeprefix("docs/")
+                places.pop(page, None)
+                places[page] = (section, title)
     sections: dict[str, list[Any]] = {}
     for page, (section, title) in places.items():
         sections.setdefault(section, []).append({title: page})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import posixpath
 import re
 import subprocess
 from collections import Counter
@@ -79,8 +80,10 @@ def test_every_section_of_the_wire_format_that_a_comment_names_exists() -> None:
 
 
 def test_the_index_names_every_page() -> None:
-    pages = {name.removeprefix("docs/") for name in texts() if name.startswith("docs/") and name.endswith(".md")}
-    assert pages - set(LINK.findall(texts()["docs/README.md"])) == {"README.md", "package.md"}
+    pages = {name for name in texts() if name.startswith("docs/") and name.endswith(".md")}
+    indexes = ("docs/README.md", "docs/contributing/README.md")
+    named = {posixpath.normpath(f"{posixpath.dirname(index)}/{link}") for index in indexes for link in LINK.findall(texts()[index])}
+    assert pages - named == {"docs/README.md", "docs/package.md"}
 
 
 def test_old_versions_appear_only_in_the_upgrade_notes() -> None:
