@@ -37,7 +37,7 @@ ROOT = Path(__file__).resolve().parents[2]
 # The pages in docs/ from which the menu is built, in its order.
 INDEXES = ("README.md", "contributing/README.md")
 # Pages outside docs/. They keep their paths in the site.
-OTHER_PAGES = ("deploy/README.md", "examples/README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
+OTHER_PAGES = ("deploy/README.md", "examples/README.md", "examples/kubernetes/README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md")
 # The search is for users. It leaves out internals, and the contents, which have the words of every page.
 NOT_SEARCHED = ("design/", "contributing/", "benchmarks/", "architecture.md", "CHANGELOG.md", "CONTRIBUTING.md", "README.md")
 # These long lists mention nearly every subject, so they count half.
