@@ -1,4 +1,4 @@
-"""The history of keys and its rollback, for the client and the commands (docs/guides/use/history.md).
+"""The history of keys and its rollback, for the client and the commands (docs/reference/key-history.md).
 
 Nothing is sent here. A ``Dialogue`` yields requests and gets their answers, so that a caller with or without an event loop can run it.
 """

@@ -1,4 +1,4 @@
-"""Warns that ``external_checks`` has no effect, because only the role local runs them (docs/reference/processes.md#a-node-without-local)."""
+"""Warns that ``external_checks`` has no effect without the role local (docs/reference/processes.md#a-node-without-local)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The container image's entry point. It translates the conventions of Consul's image into agent flags (docs/reference/image.md).
+"""The container image's entry point. It translates the conventions of Consul's image into agent flags (docs/reference/deployment.md).
 
 ``entry``           selects the program to run
 ``init``            process 1 above a shell or another program
