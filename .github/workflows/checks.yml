@@ -57,7 +57,7 @@ jobs:
         stage: >-
           ${{ fromJSON(github.event_name == 'schedule'
           && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "operations", "process", "interop",
-          "browser", "containers", "matrix", "chart", "package", "slow_clock", "released_all", "newest", "seeds"]'
+          "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all", "newest", "seeds"]'
           || '["static", "site", "quick", "unit", "samples", "released"]') }}
     steps:
       - uses: actions/checkout@v4

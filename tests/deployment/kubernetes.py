@@ -89,7 +89,7 @@ class Kubernetes:
             self._start_node(node, number, runtime)
             self.control.run("ip", "route", "add", f"10.244.{number}.0/24", "via", node.address)
         self.load(_tools_image(folder))
-        self.configure_dns("")
+        self.configure_dns()
         self._add_volumes()
         eventually(lambda: len(self.get("nodes")["items"]) == len(NODES), 120, "the nodes register")
         self.kubectl("wait", "--for=condition=Ready", "--timeout=120s", "nodes", "--all")
@@ -109,11 +109,13 @@ class Kubernetes:
         with ThreadPoolExecutor() as threads:
             list(threads.map(lambda node: node.run("ctr", "--namespace=k8s.io", "images", "import", archive), self.nodes))
 
-    def configure_dns(self, blocks: str) -> None:
-        """Adds blocks to the Corefile. CoreDNS runs on the first node, from which it reaches the addresses of Services."""
+    def configure_dns(self, blocks: str = "", *, cache_s: int = 0) -> None:
+        """Adds blocks to the Corefile, or a cache. CoreDNS runs on the first node, from which it reaches the addresses of Services."""
         node = self.nodes[0]
         is_running = (node.folder / "Corefile").exists()
-        zone = f".:53 {{\n errors\n reload 2s 1s\n kubernetes cluster.local {{\n kubeconfig {self._kubeconfig} test\n ttl 5\n }}\n}}\n"
+        records = f"kubernetes cluster.local {{\n kubeconfig {self._kubeconfig} test\n ttl {cache_s or 5}\n }}"
+        cache = f"cache {cache_s}" if cache_s else ""
+        zone = f".:53 {{\n errors\n reload 2s 1s\n {records}\n {cache}\n}}\n"
         corefile = node.write("Corefile", zone + blocks)
         if not is_running:
             node.start("coredns", "-conf", corefile)

@@ -34,6 +34,7 @@ COMPOSE = sorted((DEPLOY / "docker").glob("compose*.yaml"))
 MACHINE = DEPLOY / "docker" / "compose-machine.yaml"
 REPLICAS = DEPLOY / "docker" / "compose-replicas.yaml"
 CLUSTERS = [file for file in COMPOSE if file not in (MACHINE, REPLICAS, SPLIT) and not file.name.startswith("compose-five")]
+EXAMPLE = DEPLOY.parent / "examples" / "kubernetes"
 EXPOSURE_MAX = 2.0
 """Of ``systemd-analyze security``, from 0 (confined) to 10 (unsafe)."""
 OPEN_DOOR = re.compile("neither encrypted nor authenticated|this is the only server")
@@ -243,7 +244,8 @@ def test_every_command_line_is_one_that_rostra_takes(name: str, line: list[str],
 
 def test_every_image_is_of_this_version() -> None:
     """A tag that is not ``latest`` also lets Kubernetes use an image that was loaded by hand."""
-    texts = [file.read_text() for file in (*COMPOSE, DEPLOY / "README.md", DEPLOY / "docker" / "Dockerfile")]
+    texts = [file.read_text() for file in (*COMPOSE, DEPLOY / "README.md", DEPLOY / "docker" / "Dockerfile", EXAMPLE / "README.md")]
+    assert [image["newTag"] for image in documents(EXAMPLE / "kustomization.yaml")[0]["images"]] == [VERSION]
     assert {tag for text in texts for tag in re.findall(r"\brostra:(\d+\.[\w.]*\w)", text)} == {VERSION}
     dockerfile = (DEPLOY / "docker" / "Dockerfile").read_text()
     assert f'image.version="{VERSION}"' in dockerfile
@@ -302,3 +304,14 @@ def test_the_files_that_the_instructions_name_are_there() -> None:
 
 def test_the_quick_start_prefers_wheels_which_intel_macs_have_only_for_older_versions() -> None:
     assert "--prefer-binary" in re.search(r"pip install .*", (DEPLOY.parent / "README.md").read_text())[0]
+
+
+@pytest.mark.parametrize("service", ["gossip", "consensus", "catalog", "dns", "gateway"])
+def test_rostra_takes_the_settings_of_each_container_of_the_kubernetes_example(service, tmp_path):
+    shared = documents(EXAMPLE / "servers.yaml")[0]["data"] | {"ROSTRA_DATA_DIR": str(tmp_path)}
+    for container in documents(EXAMPLE / f"{service}.yaml")[0]["spec"]["template"]["spec"]["containers"]:
+        role, *words = (word.replace("$(INDEX)", "0") for word in container["args"])
+        settings = load([*words, "-advertise=10.0.0.7"], shared if "envFrom" in container else {}, role=role).settings
+        assert settings.roles.spans_hosts == (role in ("gossip", "consensus", "catalog")), "only such a server remembers its cluster"
+        assert settings.roles.is_replica == (role in ("dns", "gateway"))
+        assert settings.external_checks.enabled or role != "local"

@@ -1,0 +1,74 @@
+# The catalog holds nodes, services, checks, keys and sessions in memory. It reloads them from consensus at each start.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: catalog
+spec:
+  replicas: 3
+  serviceName: servers
+  podManagementPolicy: Parallel # no pod is ready without the others
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: rostra-server
+      app.kubernetes.io/component: catalog
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: rostra-server
+        app.kubernetes.io/component: catalog
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 60
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: catalog
+          image: rostra
+          args:
+            - catalog
+            - -node=server-$(INDEX)
+            - -gossip=gossip-$(INDEX).servers
+            - -consensus=consensus-$(INDEX).servers
+            - -catalog=catalog-$(INDEX).servers
+          envFrom:
+            - configMapRef: {name: servers}
+          env:
+            - name: INDEX
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+          readinessProbe:
+            httpGet: {path: "/health/ready?voter", port: 9107}
+            initialDelaySeconds: 75 # the others need time to find a new pod, because DNS caches its old address for 30 s
+            periodSeconds: 5
+            timeoutSeconds: 3
+          livenessProbe:
+            httpGet: {path: /health/live, port: 9107}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 12
+          resources:
+            requests: {cpu: 100m, memory: 256Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/rostra}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 1Gi}
