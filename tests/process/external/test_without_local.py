@@ -36,7 +36,7 @@ def test_the_log_and_the_output_name_local(tmp_path, remedy):
             eventually(lambda: api.put("/v1/agent/service/register", service).status_code == 200, SOON_S)
             [check] = api.get("/v1/health/checks/web").json()
             assert check["Status"] == "critical"
-            assert "A server without the local role runs no external checks" in check["Output"]
+            assert "A server runs no external checks unless it has the local role" in check["Output"]
 
             node.start_one("remedy")
             eventually(lambda: api.get("/v1/health/service/web?passing").json(), SOON_S, "the check passes")

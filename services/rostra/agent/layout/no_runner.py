@@ -28,7 +28,8 @@ class NoRunner(Part):
         if self._is_replica:
             _warn("a replica has no local role", "set external_checks on an agent, or on a server that runs local")
         elif not await self._has_local():
-            _warn("this node has no local role", "start rostra local, or rostra gateway with -full-gateway, with the same external_checks")
+            advice = "start rostra local with the same external_checks, or restart the gateway with these and -full-gateway"
+            _warn("this node has no local role", advice)
         await asyncio.Event().wait()  # a part that returns stops the process
 
     async def _has_local(self) -> bool:

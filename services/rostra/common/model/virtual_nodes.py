@@ -23,7 +23,8 @@ VIRTUAL_LEVEL: Final = 7
 """The command level of a service on a virtual node. An older leader has no TTL timers."""
 NO_RUNNER: Final = (
     f"{NOT_RUN}there is no passing runner; set external_checks.enabled and external_checks.allow on the servers, "
-    "and with ACLs also external_checks.token. A server without the local role runs no external checks"
+    "and with ACLs also external_checks.token. A server runs no external checks unless it has the local role, in a process with "
+    "these settings"
 )
 """The output of an active check that was registered while nothing could run it."""
 LOOPBACK: Final = "its target is a loopback address, but the runner is on another host; use the application's network address"
