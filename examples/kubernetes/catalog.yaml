@@ -29,7 +29,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: catalog
-          image: rostra
+          image: rostra:0.11.0
           args:
             - catalog
             - -node=server-$(INDEX)
@@ -72,3 +72,14 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 1Gi}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: catalog
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: rostra-server
+      app.kubernetes.io/component: catalog

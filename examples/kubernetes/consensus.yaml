@@ -29,7 +29,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: consensus
-          image: rostra
+          image: rostra:0.11.0
           args:
             - consensus
             - -node=server-$(INDEX)
@@ -72,3 +72,14 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 3Gi}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: consensus
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: rostra-server
+      app.kubernetes.io/component: consensus

@@ -29,7 +29,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: gossip
-          image: rostra
+          image: rostra:0.11.0
           args:
             - gossip
             - -node=server-$(INDEX)
@@ -64,7 +64,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
         # The health checker runs the HTTP and TCP checks. It finds gossip through a socket in the shared volume.
         - name: local
-          image: rostra
+          image: rostra:0.11.0
           args:
             - local
             - -node=server-$(INDEX)
@@ -106,3 +106,14 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 1Gi}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: gossip
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: rostra-server
+      app.kubernetes.io/component: gossip

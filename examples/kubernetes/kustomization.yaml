@@ -16,4 +16,3 @@ patches:
 images:
   - name: rostra
     newName: rostra # for a registry: registry.example.org/rostra
-    newTag: 0.11.0

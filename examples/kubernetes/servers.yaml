@@ -10,7 +10,7 @@ data:
   ROSTRA_GRPC_ADDR: 0.0.0.0 # ports 8511 to 8513, which give full control
   ROSTRA_METRICS_ADDR: 0.0.0.0:9107
   ROSTRA_EXTERNAL_CHECKS_ENABLED: "true"
-  ROSTRA_EXTERNAL_CHECKS_ALLOW: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16 # narrow this to your pod network
+  ROSTRA_EXTERNAL_CHECKS_ALLOW: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16 # set this to your pod network
 ---
 # Gives each pod a name, such as gossip-0.servers.
 apiVersion: v1
@@ -22,17 +22,6 @@ spec:
   publishNotReadyAddresses: true # the pods must find each other before there is a leader
   selector:
     app.kubernetes.io/name: rostra-server
----
-# One budget covers all nine pods. With one for each service, three evictions could affect three different servers.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: servers
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: rostra-server
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

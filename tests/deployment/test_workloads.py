@@ -35,6 +35,7 @@ def test_each_workload_is_updated_without_a_failed_request():
         http_and_tcp_checks_run,
         the_network_policy_allows_what_the_replicas_use,
         each_workload_is_rolled,
+        a_node_is_drained,
         all_images_change_together,
         all_server_pods_are_deleted,
         the_example_is_removed,
@@ -97,6 +98,16 @@ def each_workload_is_rolled(operator):
         eventually(lambda: before.isdisjoint(pod["metadata"]["uid"] for pod in pods(operator)), CHANGE_S, "all old pods are gone")
     assert len(pods(operator, "--selector=app.kubernetes.io/component=dns")) == 3
     assert (dict(sent.failures), sent.has_kept_lock, sent.missing_keys()) == ({}, True, set())
+    wait_for_voters(operator)
+
+
+def a_node_is_drained(operator):
+    """The volumes are local, so the server's pods wait for their node."""
+    node = operator.cluster.nodes[2].name
+    with traffic(operator) as sent:
+        operator.shell(f"kubectl drain {node} --pod-selector=app.kubernetes.io/name --delete-emptydir-data --timeout={START_S}s")
+        type_in(operator, f"kubectl uncordon {node}; {KUBECTL} rollout status statefulsets,deployments")
+    assert (sent.has_kept_lock, sent.missing_keys()) == (True, set())
     wait_for_voters(operator)
 
 

@@ -244,8 +244,7 @@ def test_every_command_line_is_one_that_rostra_takes(name: str, line: list[str],
 
 def test_every_image_is_of_this_version() -> None:
     """A tag that is not ``latest`` also lets Kubernetes use an image that was loaded by hand."""
-    texts = [file.read_text() for file in (*COMPOSE, DEPLOY / "README.md", DEPLOY / "docker" / "Dockerfile", EXAMPLE / "README.md")]
-    assert [image["newTag"] for image in documents(EXAMPLE / "kustomization.yaml")[0]["images"]] == [VERSION]
+    texts = [file.read_text() for file in (*COMPOSE, DEPLOY / "README.md", DEPLOY / "docker" / "Dockerfile", *EXAMPLE.iterdir())]
     assert {tag for text in texts for tag in re.findall(r"\brostra:(\d+\.[\w.]*\w)", text)} == {VERSION}
     dockerfile = (DEPLOY / "docker" / "Dockerfile").read_text()
     assert f'image.version="{VERSION}"' in dockerfile
