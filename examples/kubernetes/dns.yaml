@@ -41,9 +41,9 @@ spec:
             - -servers=consensus-0.servers,consensus-1.servers,consensus-2.servers
             - -client=0.0.0.0
             - -metrics-addr=0.0.0.0:9107
-          lifecycle:
-            preStop:
-              sleep: {seconds: 5} # the Service still sends requests to a deleted pod for a moment
+          env:
+            # A deleted pod must keep responding until its readiness probe has failed. Until then, kube-proxy keeps its UDP flows.
+            - {name: ROSTRA_PERFORMANCE_LEAVE_DRAIN_TIME, value: 30s}
           readinessProbe:
             httpGet: {path: /health/ready, port: 9107}
             periodSeconds: 5

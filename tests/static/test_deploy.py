@@ -314,3 +314,12 @@ def test_rostra_takes_the_settings_of_each_container_of_the_kubernetes_example(s
         assert settings.roles.spans_hosts == (role in ("gossip", "consensus", "catalog")), "only such a server remembers its cluster"
         assert settings.roles.is_replica == (role in ("dns", "gateway"))
         assert settings.external_checks.enabled or role != "local"
+
+
+def test_a_deleted_dns_pod_of_the_example_responds_until_its_probe_has_failed():
+    """Otherwise, a resolver that reuses its socket loses queries for seconds."""
+    pod = documents(EXAMPLE / "dns.yaml")[0]["spec"]["template"]["spec"]
+    [container] = pod["containers"]
+    probe, variables = container["readinessProbe"], {each["name"]: each["value"] for each in container["env"]}
+    drain_s = int(variables["ROSTRA_PERFORMANCE_LEAVE_DRAIN_TIME"].removesuffix("s"))
+    assert probe["periodSeconds"] * (probe.get("failureThreshold", 3) + 1) < drain_s < pod["terminationGracePeriodSeconds"]

@@ -12,6 +12,8 @@ resources:
 {{- $isPlain := (index . 1).plainHTTP }}
 {{- if eq (index . 2) "dns" -}}
 addresses: {dns: 0.0.0.0}
+# A deleted pod must keep responding until its readiness probe has failed. Until then, kube-proxy keeps its UDP flows.
+performance: {leave_drain_time: 30s}
 {{- else -}}
 ui_config: {enabled: {{ (index . 0).Values.ui }}}
 addresses: {https: 0.0.0.0, grpc: 0.0.0.0, http: {{ if $isPlain }}0.0.0.0{{ else }}127.0.0.1{{ end }}}

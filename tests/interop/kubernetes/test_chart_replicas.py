@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import runpy
 from pathlib import Path
 
@@ -57,6 +58,15 @@ def test_scaling_restarts_no_pod(value, count):
     name = "Deployment/rostra-dns-replica"
     scaled = rendered(REPLICAS, f"--set=dnsReplicas.{value}")[name]["spec"]
     assert (scaled.get("replicas"), scaled["template"]) == (count, rendered(REPLICAS)[name]["spec"]["template"])
+
+
+def test_a_deleted_dns_pod_responds_until_its_probe_has_failed():
+    objects = rendered(REPLICAS)
+    [config] = [json.loads(text) for text in objects["ConfigMap/rostra-dns-replica"]["data"].values() if "leave_drain_time" in text]
+    pod = pods_in(objects)["dns-replica"]
+    probe = pod["containers"][0]["readinessProbe"]
+    drain_s = int(config["performance"]["leave_drain_time"].removesuffix("s"))
+    assert probe["periodSeconds"] * (probe.get("failureThreshold", 3) + 1) < drain_s < pod["terminationGracePeriodSeconds"]
 
 
 @pytest.mark.parametrize("role", ["gateway", "dns"])
