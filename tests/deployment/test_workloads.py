@@ -107,7 +107,7 @@ def a_node_is_drained(operator):
     with traffic(operator) as sent:
         operator.shell(f"kubectl drain {node} --pod-selector=app.kubernetes.io/name --delete-emptydir-data --timeout={START_S}s")
         type_in(operator, f"kubectl uncordon {node}; {KUBECTL} rollout status statefulsets,deployments")
-    assert (sent.has_kept_lock, sent.missing_keys()) == (True, set())
+    assert (dict(sent.failures), sent.has_kept_lock, sent.missing_keys()) == ({}, True, set())
     wait_for_voters(operator)
 
 

@@ -37,13 +37,13 @@ class Traffic:
 
     @contextmanager
     def running(self):
-        service = {"Name": "beating", "Address": ADDRESS, "Check": {"TTL": "15s", "Status": "passing"}}
+        service = {"Name": "beating", "Address": ADDRESS, "Check": {"TTL": "15s"}}
         command = ["rostra", "lock", f"-http-addr={self.url}", self._prefix + "-lock", "sleep", "infinity"]
         with self._kept, subprocess.Popen(command) as holder, ThreadPoolExecutor() as threads:
             try:
                 self._kept.put("/v1/agent/service/register", json=service).raise_for_status()
                 session = eventually(self._lock_session, 60, "the lock is held")
-                eventually(lambda: self._resolve() or True, 60, "DNS has the instances")
+                eventually(lambda: self._heartbeat() or self._resolve() or True, 60, "DNS has the instances")
                 loops = [threads.submit(self._repeat, each) for each in (self._write, self._heartbeat, self._resolve)]
                 yield self
                 self.has_kept_lock = holder.poll() is None and self._lock_session() == session
