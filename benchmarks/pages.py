@@ -1,4 +1,4 @@
-"""The samples of the runs, and the pages that are made from them: the results with plots, and the table of README.md."""
+"""The samples of the runs, and the pages that are made from them: all rows with plots, and the table of README.md."""
 
 from __future__ import annotations
 
@@ -48,8 +48,6 @@ HEADLINES: Final = {
 }
 """The rows of README.md: the name and the measure in the part ``LAYOUTS``, by title."""
 HEADLINE_LAYOUTS: Final = (ONE_PROCESS, SEPARATE, CONTAINERS)
-SECONDARY: Final = re.compile(r"gzip|hot service, via client|^first list, .*via client|node lookup|^repeated `List")
-"""Matches the rows that no other page refers to. The tables omit those of them that rostra wins."""
 
 
 class Part(msgspec.Struct):
@@ -104,14 +102,8 @@ def _patroni(found: lost_leader_page.Results) -> str:
 
 
 def results(report: Report) -> str:
-    """Returns the rows and failures, followed by the environment."""
+    """Returns all rows and failures, followed by the environment."""
     texts = []
-    if omitted := sum(_is_omitted(row) for part in report.values() for row in part.rows):
-        texts.append(
-            f"The tables have every row that rostra loses. They omit {omitted} rows of CPU time that it wins in every sample:\n"
-            "gzip requests, node lookups, repeated gRPC lists, and hot services and first lists via a client. The charts show these\n"
-            "rows too, and [`samples.json`](samples.json) has the values of all rows.\n"
-        )
     for name, part in report.items():
         texts.append(f"## {_heading(name)}\n")
         texts += [f"**Failed: {what}** ({error}).\n" for what, error in part.problems.items()]
@@ -124,18 +116,11 @@ def results(report: Report) -> str:
     return "\n".join(filter(None, [*texts, "## Environment\n", _environment(report)]))
 
 
-def _is_omitted(row: Row) -> bool:
-    """Returns whether the row is secondary, and rostra wins both its median and each pair of samples."""
-    if row.ratio is None or not SECONDARY.search(row.name):
-        return False
-    return all(ratio > 1 if row.more_is_better else ratio < 1 for ratio in (row.ratio, *row.ratios))
-
-
 def _row_table(name: str, part: Part) -> str:
     """The column is named after the usual baseline. A row with another one names it."""
     baseline = statistics.mode(row.peer for row in part.rows)
     heads = ["Benchmark", "rostra", baseline, "Ratio", "Samples", *(["Longest stall"] if name == LARGE else [])]
-    return _table(heads, [cells(row, name_baseline=row.peer != baseline) for row in part.rows if not _is_omitted(row)])
+    return _table(heads, [cells(row, name_baseline=row.peer != baseline) for row in part.rows])
 
 
 def _environment(report: Report) -> str:

@@ -139,34 +139,6 @@ def test_the_published_figures_are_those_of_the_samples(benchmarks: Any) -> None
     assert [name for name, text in files.items() if (ROOT / name).read_text() != text] == []
 
 
-def test_the_page_has_every_row_that_rostra_loses_and_counts_the_omitted_ones(benchmarks):
-    pages, names = benchmarks.pages, benchmarks.row_names
-    page = (ROOT / "docs/benchmarks/README.md").read_text()
-    sections = {section.partition("\n")[0].lower(): section for section in page.split("\n## ")}
-    omitted = []
-    for name, part in pages.read(ROOT).items():
-        section = sections[name.lower()]
-        if name == names.LAYOUTS:  # Each row is a cell here, and a loss is bold.
-            assert section.count("(**") == sum(is_loss(row) for row in part.rows) > 0
-        else:
-            omitted += [row for row in part.rows if f"\n| {row.name} | " not in section]
-    assert [row.name for row in omitted if not row.peers or is_loss(row)] == []
-    assert f"They omit {len(omitted)} rows" in page
-
-
-def is_loss(row):
-    return row.value < row.peer_value if row.more_is_better else row.value > row.peer_value
-
-
-@pytest.mark.parametrize(
-    ("ours", "peers", "is_shown"),
-    [([1, 1, 1], [2, 2, 2], False), ([1, 1, 3], [2, 2, 2], True), ([2], [2], True), ([3], [2], True), ([1], [0], True), ([1], [], True)],
-)
-def test_a_secondary_row_is_omitted_only_if_rostra_wins_every_sample(benchmarks, found, ours, peers, is_shown):
-    found[benchmarks.row_names.OPEN].add(benchmarks.rows.cost_row("KV read, server, gzip", "µs", ours, peers))
-    assert ("| KV read, server, gzip |" in benchmarks.pages.results(found)) is is_shown
-
-
 def test_the_published_rows_are_those_that_a_run_measures(benchmarks):
     names, report = benchmarks.row_names, benchmarks.pages.read(ROOT)
     for part in (names.OPEN, names.GUARDED):
