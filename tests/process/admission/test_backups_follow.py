@@ -33,6 +33,8 @@ def test_a_total_loss_directly_after_changes_loses_none_of_them(tmp_path: Path) 
         second.kill()
         second.start(f"-invite={invitation}", f"-backup-to={place}").serves()
         eventually(lambda: "comes before" not in client.cli("rotate", "status"), SOON_S)
+        # There was no leader during that restart, so a backup may have failed. The command reports such a failure instead of waiting.
+        eventually(lambda: all(each["Current"] for each in client.api.get("/v1/operator/secrets").json()["Backups"]["Servers"]), SOON_S)
         assert "The newest backup has the present" in client.cli("rotate", "backup-key", str(key))
         recipient = key.read_text().split()[3]
         assert client.cli("snapshot", "save", f"-key-file={key}", str(tmp_path / "by-hand.snap")).startswith("Saved and verified")
