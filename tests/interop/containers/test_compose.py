@@ -63,7 +63,8 @@ def test_five_containers_form_a_durable_server():
     with machine_with(image.archive()) as machine:
         rostra = functools.partial(machine.run, sys.executable, "-m", "rostra")
         machine.compose(file, "up", "--detach")
-        status = eventually(lambda: rostra("status"), LIMIT_S)
+        # The status also passes before DNS has first found gossip.
+        status = eventually(lambda: "in 5 processes" in (shown := rostra("status")) and shown, LIMIT_S)
         assert [f"{address}:85" in status for address in set(addresses(machine).values())] == [True] * 5, status
         assert "<title>" in curl(machine, "/ui/", "--fail")
         service = '{"Name": "web", "Address": "10.1.2.3", "Check": {"TCP": "dns:8600", "Interval": "1s"}}'
