@@ -46,7 +46,7 @@ jobs:
 
   stages:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.stage == 'seeds' && 240 || 45 }}
+    timeout-minutes: ${{ matrix.stage == 'seeds' && 240 || 90 }}
     container:
       image: python:3.11-bookworm # the real peers come from Debian's packages
       options: --privileged --init # the tests make namespaces and mounts
