@@ -167,6 +167,8 @@ def a_new_cluster_gives_the_answers_of_the_tutorial(cluster: Cluster) -> None:
         rostra init -servers 10.0.0.1 secrets
         install -m 0640 -g rostra secrets/cluster.json /etc/rostra-cluster.json
         sed 's/= 3/= 1/' /usr/share/rostra/secure-server.hcl > /etc/rostra.d/rostra.hcl
+        # On a busy machine, a client's restart can take longer than the 5 s in which gossip detects a failure by default.
+        echo 'gossip_lan { suspicion_mult = 30 }' > /etc/rostra.d/patient.hcl
         systemctl enable --now rostra
     """)
     client.run(r"""
