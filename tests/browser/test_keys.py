@@ -180,6 +180,7 @@ def test_names_and_values_stay_text(visitor: Visitor, stored: Stored, name: str)
     value(visitor).fill("<script>alert(1)</script>")
     write(visitor, "Create the key")
     assert stored.value(name) == b"<script>alert(1)</script>"
+    expect(visitor.page.get_by_text("Written.")).to_be_visible()  # until then, the address is that of a new key
     visitor.page.reload()
     expect(visitor.page.get_by_role("heading", level=1)).to_have_text(f"Keys {name}")
     expect(visitor.page.locator("pre.value")).to_have_text("<script>alert(1)</script>")
