@@ -55,8 +55,7 @@ def the_example_starts(operator):
     places = {(pod["metadata"]["name"][-1], pod["spec"]["nodeName"]) for pod in pods(operator, SERVER_PODS)}
     assert len(places) == len({node for _, node in places}) == 3, places
     operator.shell(f"{KUBECTL} wait --for=jsonpath={{.status.disruptionsAllowed}}=1 --timeout={CHANGE_S}s poddisruptionbudgets --all")
-    status = eventually(lambda: operator.shell(f"{KUBECTL} exec deployment/gateway -- rostra status"), CHANGE_S, "the status passes")
-    assert "Runners of external checks that pass: 3 of 3" in status
+    wait_for_runners(operator)
     assert "external checks are enabled, but not run" not in operator.shell(f"{KUBECTL} logs {SERVER_PODS} --all-containers --tail=-1")
 
 
@@ -182,3 +181,14 @@ def wait_for_voters(operator):
         return len(servers) == 3 and {each["ID"] for each in servers}
 
     return eventually(voters, START_S, "three healthy voters")
+
+
+def wait_for_runners(operator):
+    """While names did not resolve, a runner may have reported ``no_server``. Its next full sync restores its check."""
+
+    def all_pass():
+        status = operator.shell(f"{KUBECTL} exec deployment/gateway -- rostra status")
+        assert "Runners of external checks that pass: 3 of 3" in status, status
+        return True
+
+    eventually(all_pass, START_S, "the status passes, with three runners")
