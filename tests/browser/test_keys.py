@@ -190,6 +190,20 @@ def test_names_and_values_stay_text(visitor: Visitor, stored: Stored, name: str)
     assert stored.value(name) is None
 
 
+def test_a_created_key_is_not_taken_for_somebody_elses(visitor: Visitor, stored: Stored) -> None:
+    """Between the write and the answer to the next read, no second edit begins."""
+    visitor.allow(NOT_THERE)
+    visitor.open("dc1/kv/slow?new=1")
+    value(visitor).fill("mine")
+    held = []
+    visitor.page.route("**/v1/kv/slow*", lambda route: held.append(route) if route.request.method == "GET" else route.continue_())
+    write(visitor, "Create the key")
+    expect(value(visitor)).to_have_count(0)
+    visitor.page.unroute_all()
+    expect(visitor.page.get_by_text("Written.")).to_be_visible()
+    expect(visitor.page.locator("pre.value")).to_have_text("mine")
+
+
 def test_a_folder_with_many_keys_comes_in_windows_and_is_deleted_by_its_name(visitor: Visitor, stored: Stored) -> None:
     visitor.allow(NOT_THERE)
     for number in range(201):

@@ -229,6 +229,9 @@ async function reviewWrite(page, key, before, bytes, flags) {
     write: async () => {
       await writeEntry(key, dc, before, bytes, flags);
       drafts.delete(draftName(page, key));
+      // A new key that still seemed to be missing would get a second draft.
+      page.state.entry = undefined;
+      page.forget("/v1/kv/");
     },
     look: () => page.forget(keyPath(key, dc)),
   });
