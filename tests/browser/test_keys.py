@@ -204,6 +204,27 @@ def test_a_created_key_is_not_taken_for_somebody_elses(visitor: Visitor, stored:
     expect(visitor.page.locator("pre.value")).to_have_text("mine")
 
 
+@pytest.mark.parametrize("action", ["Create the key", "Write 1 line"])
+def test_a_write_is_confirmed_although_the_next_read_fails(visitor: Visitor, stored: Stored, action: str) -> None:
+    visitor.allow(NOT_THERE)
+    visitor.allow("status of 500")
+    key = f"unread/{action.split()[0]}"
+    if action == "Create the key":
+        visitor.open(f"dc1/kv/{key}?new=1")
+    else:
+        stored.write(key, "old")
+        visitor.open(f"dc1/kv/{key}")
+        visitor.click("Edit")
+    value(visitor).fill("new")
+    visitor.page.route(
+        f"**/v1/kv/{key}*",
+        lambda route: route.fulfill(status=500, body="No cluster leader") if route.request.method == "GET" else route.continue_(),
+    )
+    write(visitor, action)
+    expect(visitor.page.get_by_text("Written.")).to_be_visible()
+    assert stored.value(key) == b"new"
+
+
 def test_a_folder_with_many_keys_comes_in_windows_and_is_deleted_by_its_name(visitor: Visitor, stored: Stored) -> None:
     visitor.allow(NOT_THERE)
     for number in range(201):

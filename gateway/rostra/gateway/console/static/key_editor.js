@@ -41,7 +41,13 @@ export function valueView(page, key) {
   if (answer !== undefined) page.state.entry = answer;
   const entry = /** @type {Entry | null | undefined} */ (page.state.entry);
   const isWritable = mayWrite(page, "key", key);
-  if (entry === undefined) return h("p", failure && { class: "notice" }, failure ? explain(failure) : t("live.loading"));
+  if (entry === undefined) {
+    const isCreated = page.state.old === null;
+    return [
+      h("p", failure && { class: "notice" }, failure ? explain(failure) : t("live.loading")),
+      isCreated && h("p", { class: "notice done", role: "status" }, t("keys.written")),
+    ];
+  }
   const draft = isWritable &&
     (drafts.get(draftName(page, key)) ?? (!entry && page.route.query.has("new") ? begin(page, key, null) : undefined));
   return [
@@ -229,6 +235,7 @@ async function reviewWrite(page, key, before, bytes, flags) {
     write: async () => {
       await writeEntry(key, dc, before, bytes, flags);
       drafts.delete(draftName(page, key));
+      if (before) return;
       // A new key that still seemed to be missing would get a second draft.
       page.state.entry = undefined;
       page.forget("/v1/kv/");
