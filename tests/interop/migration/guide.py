@@ -8,6 +8,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
@@ -39,6 +41,8 @@ class Guide:
             match step.kind:
                 case "file":
                     (self.folder / step.name).write_text(step.text)
+                case "try" if step.text.startswith("rostra snapshot restore"):
+                    eventually(lambda: self._restore(step, expected), LIMIT_S, "the restore finds a leader")  # noqa: B023
                 case "try":
                     self._try(step, expected)
                 case "try until":
@@ -53,6 +57,15 @@ class Guide:
         done = subprocess.run(words, text=True, timeout=stretched(LIMIT_S), check=False, **options)  # type: ignore[call-overload]
         assert done.returncode == 0, f"{commands}\n{done.stdout}"
         return str(done.stdout)
+
+    def _restore(self, step: Step, expected: str) -> bool:
+        """The guide repeats the restore after one error. Any other is final."""
+        try:
+            return self._try(step, expected)
+        except AssertionError as error:
+            if "No cluster leader" not in str(error):
+                pytest.fail(str(error))
+            raise
 
     def _try(self, step: Step, expected: str) -> bool:
         shown = self.run(step.text)
