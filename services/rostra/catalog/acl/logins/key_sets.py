@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from rostra.catalog.acl.logins.addresses import Target, check_next, check_url
 from rostra.catalog.acl.logins.fetch import Page, fetch
-from rostra.catalog.acl.logins.keys import Key, read_key_set
+from rostra.catalog.acl.logins.keys import Key, KeySet, read_key_set
 from rostra.catalog.acl.logins.settings import MAX_KEYS, JwtSettings
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
@@ -22,6 +22,7 @@ KEPT_S: Final = 3600.0
 PAUSE_S: Final = 10.0
 """Shortest time between two fetches for tokens that no known key has signed. Anybody can send such tokens."""
 NO_KEYS: Final = "the provider publishes no usable key, so nobody can log in: configure it to sign with a key pair, not with HS256"
+UNREADABLE: Final = "the key of the provider cannot be read"
 EXPOSED: Final = "keys of an auth method are fetched without encryption: anyone who can modify this traffic can log in"
 
 
@@ -32,7 +33,7 @@ class FetchedKeys:
         self._settings = settings
         self._clock = clock
         self._requires_https = requires_https
-        self._keys: Sequence[Key] = ()
+        self._key_set = KeySet()
         self._description: dict[str, Any] = {}
         self._fetched_at = self._tried_at = float("-inf")
         self._problem = ""
@@ -47,9 +48,12 @@ class FetchedKeys:
 
     async def renewed(self, key_id: str, *, at_once: bool = False) -> Sequence[Key]:
         """The same after another fetch, unless there has just been one and ``at_once`` is false. Raises ``Unavailable`` if no keys are
-        recent enough."""
+        recent enough, and ``PermissionDenied`` if the only keys that fit are unreadable."""
         await self._fetch_again(at_once=at_once)
-        return self._with_id(key_id)
+        keys = self._with_id(key_id)
+        if not keys and (problem := self._unreadable(key_id)):
+            raise PermissionDenied(problem)
+        return keys
 
     async def description(self) -> dict[str, Any]:
         """What the provider publishes about itself at its discovery URL. It is fetched with the keys."""
@@ -74,10 +78,10 @@ class FetchedKeys:
         settings = self._settings
         target = await self._discover(settings.discovery_url) if settings.discovery_url else check_url(settings.keys_url)
         document = _document(await fetch(target, settings.authorities, admit=self._admit))
-        self._keys = await asyncio.to_thread(read_key_set, document)
+        self._key_set = await asyncio.to_thread(read_key_set, document)
         self._fetched_at = self._tried_at = self._clock()
         warnings = [f"{EXPOSED} ({self._exposed})"] if self._exposed else []
-        return warnings if self._keys else [*warnings, NO_KEYS]
+        return warnings if self._key_set.keys else [*warnings, self._unreadable("") or NO_KEYS]
 
     async def _renew(self) -> None:
         try:
@@ -111,13 +115,22 @@ class FetchedKeys:
             log.warning(EXPOSED, extra={"url": target.shown})
 
     def _with_id(self, key_id: str) -> Sequence[Key]:
-        keys = [key for key in self._keys if not key_id or key.id in ("", key_id)]
+        keys = [key for key in self._key_set.keys if _fits(key.id, key_id)]
         if len(keys) > MAX_KEYS:
             raise PermissionDenied(f"more than {MAX_KEYS} keys of the provider fit the token: it needs a key ID (kid) that names one")
         return keys
 
+    def _unreadable(self, key_id: str) -> str:
+        """Returns the error message for an unreadable key that fits the ID, or an empty string."""
+        return next((f"{UNREADABLE}: {reason}" for each, reason in self._key_set.unreadable.items() if _fits(each, key_id)), "")
+
     def _age_s(self) -> float:
         return abs(self._clock() - self._fetched_at)  # the clock can be set back
+
+
+def _fits(key_id: str, wanted_id: str) -> bool:
+    """Whether a key can have signed a token that names ``wanted_id``. An empty ID on either side fits every other."""
+    return not wanted_id or key_id in ("", wanted_id)
 
 
 def _document(page: Page) -> dict[str, Any]:

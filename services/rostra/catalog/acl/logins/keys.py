@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 import jwt
@@ -20,6 +20,10 @@ PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
 
 _PUBLIC: Final = ("kty", "crv", "n", "e", "x", "y")
 """The members of a JWK that are the public key (RFC 7518, section 6)."""
+_KEY_TYPES: Final = ("RSA", "EC", "OKP")
+"""The values of ``kty`` for a key pair."""
+_REASON_LENGTH: Final = 200
+"""Older versions of PyJWT quote the whole key in an error."""
 _RSA_BITS_MIN: Final = 2048
 """RFC 7518, section 3.3. PyJWT can check this only since 2.11."""
 _CURVES: Final = {"secp256r1": "ES256", "secp384r1": "ES384", "secp521r1": "ES512"}
@@ -43,6 +47,14 @@ class Key(Struct, frozen=True):
                 return ("EdDSA",)
 
 
+class KeySet(Struct, frozen=True):
+    """The public keys for signatures that a provider publishes."""
+
+    keys: Sequence[Key] = ()
+    unreadable: Mapping[str, str] = {}
+    """By key ID, the reason why PyJWT refuses the key."""
+
+
 def read_public_key(text: str, place: str) -> Key:
     """The public key in PEM text, also that of a certificate. ``place`` names it in the error."""
     pem = text.encode()
@@ -57,17 +69,19 @@ def read_public_key(text: str, place: str) -> Key:
     return Key(key)
 
 
-def read_key_set(document: dict[str, Any]) -> Sequence[Key]:
-    """The public keys for signatures in a set. Slow for a large set. Secret keys are left out: anybody who can read the set has them."""
+def read_key_set(document: dict[str, Any]) -> KeySet:
+    """Reads a JWK Set. Slow for a large set. Secret keys are left out: anybody who can read the set has them."""
     entries = document.get("keys")
-    found = []
+    found, unreadable = [], {}
     for entry in entries if isinstance(entries, list) else ():
-        if not isinstance(entry, dict) or (entry.get("use") or "sig") != "sig" or "d" in entry:
+        if not isinstance(entry, dict) or entry.get("kty") not in _KEY_TYPES or (entry.get("use") or "sig") != "sig" or "d" in entry:
             continue
+        key_id = str(entry.get("kid") or "")
         try:
-            key = jwt.PyJWK({name: entry[name] for name in _PUBLIC if name in entry}).key
-        except (jwt.PyJWTError, ValueError, TypeError, KeyError):
+            key = jwt.PyJWK({name: entry[name] for name in _PUBLIC if isinstance(entry.get(name), str)}).key
+        except (jwt.PyJWTError, ValueError) as error:
+            unreadable[key_id] = str(error)[:_REASON_LENGTH]
             continue
         if isinstance(key, PublicKey):
-            found.append(Key(key, str(entry.get("kid") or "")))
-    return found
+            found.append(Key(key, key_id))
+    return KeySet(found, unreadable)

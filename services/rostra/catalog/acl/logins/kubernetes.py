@@ -44,7 +44,7 @@ class KubernetesVerifier:
             raise BadRequest(f"Invalid Auth Method: {problem}", field="Config.CACert") from None
         try:
             jwt.get_unverified_header(self._settings.token)
-        except (jwt.PyJWTError, ValueError, RecursionError) as error:
+        except (jwt.InvalidTokenError, UnicodeError, RecursionError) as error:
             problem = f"Config.ServiceAccountJWT is not a valid JWT: {error}"
             raise BadRequest(f"Invalid Auth Method: {problem}", field="Config.ServiceAccountJWT") from None
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S, "too many failed logins through this auth method")

@@ -1,13 +1,14 @@
 """Verifies JSON Web Tokens (RFC 7519), and takes from their claims what binding rules ask about. Pure.
 
-How long a token is valid follows Consul 1.8.7, also where claims are missing. Every refusal is a ``PermissionDenied``.
+How long a token is valid follows Consul 1.8.7, also where claims are missing. Every refusal is a ``PermissionDenied``. Any
+other error is a defect of rostra or of a library, and says nothing about the token.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Any, Final
 
 import jwt
@@ -43,25 +44,20 @@ def key_id_of(token: str) -> str:
         raise PermissionDenied("missing jwt")
     if len(token) > MAX_LENGTH:
         raise PermissionDenied(f"error parsing token: it is longer than {MAX_LENGTH} characters")
-    try:
+    with _parsing():
         return str(jwt.get_unverified_header(token).get("kid") or "")
-    except (jwt.PyJWTError, ValueError, RecursionError) as error:
-        raise PermissionDenied(f"error parsing token: {error}") from None
 
 
 def read_claims(token: str, keys: Sequence[Key], algorithms: Sequence[str]) -> Claims:
     """The claims, if one of the keys has signed them."""
+    with _parsing():
+        used = jwt.get_unverified_header(token).get("alg", "")
+    if used not in algorithms:
+        reason = f": it is signed with {used}, and the auth method accepts {', '.join(algorithms)}" if used in _KNOWN_ALGORITHMS else ""
+        raise PermissionDenied(NO_KEY + reason)
     for key in keys:
-        fitting = [algorithm for algorithm in key.algorithms if algorithm in algorithms]
-        try:
-            payload = _SIGNATURES.decode_complete(token, key.key, fitting)["payload"] if fitting else None
-        except (jwt.PyJWTError, ValueError, TypeError, RecursionError):
-            continue
-        if payload is not None:
+        if used in key.algorithms and (payload := _verified_payload(token, key, used)) is not None:
             return _decode(payload)
-    with suppress(jwt.PyJWTError, ValueError, RecursionError):
-        if (used := jwt.get_unverified_header(token).get("alg")) in _KNOWN_ALGORITHMS and used not in algorithms:
-            raise PermissionDenied(f"{NO_KEY}: it is signed with {used}, and the auth method accepts {', '.join(algorithms)}")
     raise PermissionDenied(NO_KEY)
 
 
@@ -85,6 +81,27 @@ def names_in(claims: Claims, settings: JwtSettings) -> Identity:
 def lacking_claims(claims: Claims, settings: JwtSettings) -> list[str]:
     """The names of the absent claims that are mapped, whole or in part."""
     return sorted({name for path in (*settings.claims, *settings.list_claims) if claims.get(name := _parts(path)[0]) is None})
+
+
+@contextmanager
+def _parsing() -> Iterator[None]:
+    """Converts the errors that PyJWT raises for a malformed token to ``PermissionDenied``."""
+    try:
+        yield
+    except (jwt.InvalidTokenError, UnicodeError, RecursionError) as error:
+        raise PermissionDenied(f"error parsing token: {error}") from None
+
+
+def _verified_payload(token: str, key: Key, algorithm: str) -> bytes | None:
+    """Returns None if the signature is not that of this key."""
+    # PyJWT 2.16 introduces ``Key``, and deprecates the plain keys that older versions need.
+    verifying_key = jwt.Key.load(key.key, algorithm) if hasattr(jwt, "Key") else key.key
+    with _parsing():
+        try:
+            payload: bytes = _SIGNATURES.decode_complete(token, verifying_key, [algorithm])["payload"]
+        except jwt.InvalidSignatureError:
+            return None
+    return payload
 
 
 def _decode(payload: bytes) -> Claims:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
@@ -29,7 +30,8 @@ def pem(key: Any) -> str:
 
 def signed(claims: dict[str, Any] | None = None, key: Any = CURVE, algorithm: str = "ES256", headers: dict[str, Any] | None = None) -> str:
     """A token with these claims, issued now if they have no times."""
-    return jwt.api_jws.encode(jwt.api_jws.json.dumps(claims or {"iat": int(time.time())}).encode(), key, algorithm, headers=headers)
+    payload = json.dumps(claims or {"iat": int(time.time())}).encode()
+    return jwt.PyJWS().encode(payload, jwt.Key.load(key, algorithm), algorithm, headers=headers)
 
 
 def certificate(address: str = "127.45.1.1", key: Any = CURVE) -> str:

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
@@ -69,6 +70,30 @@ async def test_keys_are_fetched_once_and_again_for_an_unknown_id_at_a_limited_ra
         with pytest.raises(PermissionDenied, match="no known key"):
             await verifier.verify(signed(claims, headers={"kid": "three"}))
     assert len(provider.requests) == 2
+
+
+async def test_an_unreadable_key_is_not_a_bad_signature(provider, clock):
+    _, document = provider.pages["/keys"] = key_set(one=CURVE)
+    good = document["keys"][0]
+    document["keys"] = [{**good, "kid": "two", "crv": "P-999"}]
+    verifier = Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys"))
+    [warning] = await verifier.prepare()
+    assert warning.startswith(f"{key_sets.UNREADABLE}: Unsupported crv")
+
+    document["keys"].append(good)
+    assert await verifier.prepare() == []
+    await verifier.verify(signed(headers={"kid": "one"}))
+    with pytest.raises(PermissionDenied, match=f"^{key_sets.UNREADABLE}: Unsupported crv"):
+        await verifier.verify(signed(headers={"kid": "two"}))
+    with pytest.raises(PermissionDenied, match="no known key"):
+        await verifier.verify(signed(headers={"kid": "three"}))
+
+
+async def test_a_changed_library_does_not_empty_the_key_set(provider, clock, monkeypatch):
+    provider.pages["/keys"] = key_set(one=CURVE)
+    monkeypatch.setattr(jwt, "PyJWK", lambda: None)
+    with pytest.raises(TypeError, match="positional argument"):
+        await Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys")).verify(signed())
 
 
 async def test_keys_stay_in_use_for_a_while_if_the_provider_is_down(provider: Provider, clock: Clock) -> None:

@@ -6,6 +6,8 @@ import base64
 import contextlib
 import hmac
 import json
+import warnings
+from itertools import product
 from typing import Any
 
 import jwt
@@ -20,7 +22,7 @@ from rostra.catalog.acl.logins.web_tokens import MAX_LENGTH, check_claims, key_i
 from rostra.common.filters.selectors import UnknownValue
 from rostra.errors import PermissionDenied
 
-from .credentials import CURVE, RSA, pem, signed
+from .credentials import CURVE, ED25519, RSA, STRANGER, pem, signed
 
 KEYS = [Key(CURVE.public_key()), Key(RSA.public_key())]
 ALL = JwtSettings().algorithms
@@ -42,6 +44,27 @@ def test_a_token_is_read_with_any_of_the_keys() -> None:
         read_claims(signed({"a": 1}), KEYS, ["RS256"])
 
 
+@pytest.mark.parametrize(("key", "algorithm"), [(CURVE, "ES256"), (RSA, "RS256"), (RSA, "PS512"), (ED25519, "EdDSA")])
+def test_a_token_is_verified_without_the_plain_keys_that_pyjwt_3_refuses(key, algorithm):
+    token, keys = signed({"a": 1}, key, algorithm), [Key(each.public_key()) for each in (STRANGER, CURVE, RSA, ED25519)]
+    with warnings.catch_warnings():
+        warnings.filterwarnings("error", "Passing a key that is not")
+        assert read_claims(token, keys, ALL) == {"a": 1}
+    for signature in (b"", b"x", b"\xff" * 64, b"\xff" * 256):
+        with pytest.raises(PermissionDenied, match="no known key"):
+            read_claims(f"{token.rpartition('.')[0]}.{encoded(signature)}", keys, ALL)
+
+
+@pytest.mark.parametrize("error", [TypeError, ValueError, KeyError, jwt.InvalidKeyError, jwt.InvalidAlgorithmError, jwt.DecodeError])
+def test_an_error_of_the_library_is_not_a_bad_signature(monkeypatch, error):
+    def changed(*arguments):
+        raise error("the library has changed")
+
+    monkeypatch.setattr(jwt.PyJWS, "decode_complete", changed)
+    with pytest.raises((error, PermissionDenied), match="the library has changed"):
+        read(signed({"a": 1}))
+
+
 @pytest.mark.filterwarnings("ignore:The RSA key is 1024 bits")
 def test_a_short_rsa_key_verifies_nothing() -> None:
     short = rsa.generate_private_key(65537, 1024)
@@ -56,7 +79,7 @@ def test_a_public_key_is_no_secret_for_a_symmetric_signature() -> None:
         token = f"{header}.{claims}.{encoded(hmac.digest(secret, f'{header}.{claims}'.encode(), 'sha256'))}"
         with pytest.raises(PermissionDenied, match="no known key"):
             read_claims(token, KEYS, [*ALL, "HS256"])
-    assert read_key_set({"keys": [{"kty": "oct", "k": encoded(b"x" * 64), "alg": "HS256"}, 5, {"kty": "EC"}]}) == []
+    assert read_key_set({"keys": [{"kty": "oct", "k": encoded(b"x" * 64), "alg": "HS256"}, 5, {"kty": "EC"}]}).keys == []
 
 
 @given(st.one_of(st.text(), st.binary().map(encoded), st.lists(st.binary().map(encoded), min_size=3, max_size=3).map(".".join)))
@@ -130,7 +153,17 @@ def test_an_empty_value_of_another_type_is_no_absent_time(name: str, value: obje
 def test_a_key_of_a_set_counts_by_its_public_members_unless_its_private_part_is_published() -> None:
     public, private = (jwt.algorithms.RSAAlgorithm.to_jwk(key, as_dict=True) for key in (RSA.public_key(), RSA))
     odd = [{**public, "alg": "none", "kid": None, "use": ""}, {**public, "alg": {}}]
-    assert read_key_set({"keys": [private, {**public, "use": "enc"}, {"kty": []}, *odd]}) == [Key(RSA.public_key())] * 2
+    assert read_key_set({"keys": [private, {**public, "use": "enc"}, {"kty": []}, *odd]}).keys == [Key(RSA.public_key())] * 2
+
+
+@pytest.mark.parametrize(("key", "algorithm"), [(RSA, "RS256"), (CURVE, "ES256"), (ED25519, "EdDSA")])
+def test_a_strange_member_makes_only_its_own_key_unreadable(key, algorithm):
+    good = jwt.get_algorithm_by_name(algorithm).to_jwk(key.public_key(), as_dict=True)
+    members = {"crv", "n", "e", "x", "y"}
+    with_nulls = dict.fromkeys(members) | good
+    for name, value in product(members & good.keys(), [None, 5, [], {}, "", "!", "\u00e4", "AA"]):
+        found = read_key_set({"keys": [{**good, name: value, "kid": "bad"}, with_nulls]})
+        assert (found.keys, list(found.unreadable)) == ([Key(key.public_key())], ["bad"])
 
 
 @pytest.mark.parametrize("claims", [{"nbf": 400, "iat": 1000}, {"nbf": 1000, "iat": 400}])
