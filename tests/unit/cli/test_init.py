@@ -7,6 +7,7 @@ import os
 import stat
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from rostra.agent.tls.authority import fingerprint
@@ -46,6 +47,13 @@ def test_without_a_seal_there_is_no_key_and_without_servers_the_next_steps_join(
     assert read_cluster_file(contents(tmp_path)["cluster.json"]).heritage.seal_to == ""
     assert done.out.count("-retry-join") == 2
     assert "not sealed" in done.out
+
+
+def test_a_changed_library_does_not_make_the_cluster_file_incomplete(rostra, tmp_path, monkeypatch):
+    rostra("init", str(tmp_path))
+    monkeypatch.setattr(msgspec, "convert", lambda: None)
+    with pytest.raises(TypeError, match="positional argument"):
+        read_cluster_file(contents(tmp_path)["cluster.json"])
 
 
 @pytest.mark.parametrize("name", ["cluster.json", "backup.key"])

@@ -107,7 +107,7 @@ class NodeKeys:
             replace_file(self.folder.key, self._settings.admission.node_key or make_key())
         try:
             return public_part(self.folder.key.read_bytes())
-        except (ValueError, TypeError):
+        except ValueError:
             raise RostraError(f"{self.folder.key} holds no private key in PEM") from None
 
     def authority(self) -> KeyPair:

@@ -34,7 +34,7 @@ NEXT_SERVER_S: Final = 1.5
 """Another server is asked after this time without a response. A report takes three round trips."""
 ROUND_S: Final = 8.0
 """The time limit for one request to all servers. It exceeds the hold time, after which a server reports that it has no leader."""
-INVALID_PEM: Final = (ValueError, TypeError, OSError, UnsupportedAlgorithm, x509.InvalidVersion)
+INVALID_PEM: Final = (ValueError, OSError, UnsupportedAlgorithm, x509.InvalidVersion)
 
 
 class _Credentials(NamedTuple):

@@ -214,7 +214,7 @@ def is_whole(file: Path, read: Callable[[bytes], object]) -> bool:
     """Whether the file exists, and ``read`` takes its content. Raises ``OSError`` if that is unknown."""
     try:
         read(file.read_bytes())
-    except (FileNotFoundError, ValueError, TypeError, msgspec.DecodeError):
+    except (FileNotFoundError, ValueError, msgspec.DecodeError):
         return False
     return True
 

@@ -10,16 +10,17 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from msgspec.structs import replace
 
 from rostra.agent.admission.exchange import Renew
 from rostra.agent.tls.authority import read_public_key
+from rostra.common.private_keys import load_private_key
 
 
 def signed(report: Renew, private_key: bytes, servers_certificate: bytes) -> Renew:
     """The key is in PEM, and the certificate in DER."""
-    key = load_pem_private_key(private_key, None)
+    key = load_private_key(private_key)
     assert isinstance(key, ec.EllipticCurvePrivateKey), "the node has made it"
     server = x509.load_der_x509_certificate(servers_certificate).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
     return replace(report, signature=key.sign(_statement(report, server), ec.ECDSA(SHA256())))

@@ -9,11 +9,11 @@ from typing import Any, Final
 
 import grpc
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
 from grpc import aio
 
-from rostra.agent.tls.authority import key_digest
+from rostra.agent.tls.authority import has_issued, key_digest
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.peer_names import has_name
 from rostra.common.model.admission import LINK_HOST, MAX_CLAIMS, NODE_URI
@@ -180,7 +180,7 @@ class MemberCheck:
                 claim = MemberClaim(key=key, node=node, as_link=True)
             elif key == self._own_key:
                 claim = None
-            elif not any(_has_issued(each, certificate) for each in x509.load_pem_x509_certificates(holder.authorities)):
+            elif not any(has_issued(each, certificate) for each in x509.load_pem_x509_certificates(holder.authorities)):
                 claim = MemberClaim(key=key, as_server=holder.as_server)
             else:
                 claim = None if holder.as_server else MemberClaim(key=key, node=node, is_unnamed=not node)
@@ -224,11 +224,3 @@ def _nodes_in(certificate: x509.Certificate) -> Iterator[str]:
         if isinstance(extension.value, x509.SubjectAlternativeName):
             uris = extension.value.get_values_for_type(x509.UniformResourceIdentifier)
             yield from (uri.removeprefix(NODE_URI) for uri in uris if uri.startswith(NODE_URI))
-
-
-def _has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
-    try:
-        certificate.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
-        return False
-    return True

@@ -7,24 +7,19 @@ import ipaddress
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from hashlib import sha256
-from typing import Final
+from typing import Final, get_args
 
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPublicKeyTypes
 from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import (
-    Encoding,
-    NoEncryption,
-    PrivateFormat,
-    PublicFormat,
-    load_pem_private_key,
-    load_pem_public_key,
-)
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat, load_pem_public_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec import Struct
 
 from rostra.agent.tls.lifetimes import BACKDATED
+from rostra.common.private_keys import load_private_key
 from rostra.errors import BadRequest
 
 DAYS_MAX: Final = 365 * 200
@@ -82,9 +77,20 @@ def make_key() -> bytes:
     return _pem(ec.generate_private_key(ec.SECP256R1()))
 
 
+def has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
+    """Whether the CA has signed the certificate directly."""
+    try:
+        if not isinstance(authority.public_key(), get_args(CertificateIssuerPublicKeyTypes)):
+            return False
+        certificate.verify_directly_issued_by(authority)
+    except (ValueError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
+
+
 def public_part(key: bytes) -> bytes:
     """The public key of a private key, both in PEM."""
-    return load_pem_private_key(key, None).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
+    return load_private_key(key).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 
 
 def read_public_key(pem: bytes) -> ec.EllipticCurvePublicKey:
@@ -204,8 +210,8 @@ def _load_authority(authority: KeyPair) -> tuple[x509.Certificate, ec.EllipticCu
     except ValueError:
         raise BadRequest("the CA file holds no certificate in PEM", field="ca") from None
     try:
-        key = load_pem_private_key(authority.key, None)
-    except (ValueError, TypeError):
+        key = load_private_key(authority.key)
+    except ValueError:
         raise BadRequest("the CA key file holds no private key in PEM that can be read without a password", field="key") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise BadRequest("the key of the CA is not an ECDSA key", field="key")

@@ -21,6 +21,7 @@ from rostra.common.text_files import as_utf8
 from rostra.errors import ConfigError
 
 if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
     from cryptography.x509 import Certificate
 
 SIZE_MAX: Final = 1 << 20
@@ -78,7 +79,6 @@ class _Reader:
         """The permissions of the last file read."""
 
     def read(self) -> Material | None:
-        from cryptography.hazmat.primitives.serialization import load_pem_private_key
         from cryptography.x509 import load_pem_x509_certificates
 
         settings, section = self._settings, self._section
@@ -93,7 +93,7 @@ class _Reader:
         chain = self._parse("cert_file", settings.cert_file, chain_pem, load_pem_x509_certificates)
         key_pem = self._read("key_file", settings.key_file)
         open_mode = self._mode if self._mode & stat.S_IRWXO else 0
-        key = self._parse("key_file", settings.key_file, key_pem, lambda data: load_pem_private_key(data, None), "private key")
+        key = None if key_pem is None else self._parse_key(key_pem)
         if chain and not settings.renews_itself:  # the agent must start, to get a new one
             self._check_dates(chain)
         if chain and key is not None and key.public_key() != chain[0].public_key():
@@ -133,13 +133,22 @@ class _Reader:
             return None
         return as_utf8(data)
 
-    def _parse(self, key: str, path: str, data: bytes | None, parse: Callable[[bytes], T], what: str = "certificate") -> T | None:
+    def _parse(self, key: str, path: str, data: bytes | None, parse: Callable[[bytes], T]) -> T | None:
         try:
             return None if data is None else parse(data)
-        except TypeError:
-            self._problem(key, path, "is encrypted; keys with a password are not supported")
         except ValueError:
-            self._problem(key, path, f"holds no {what} in PEM")
+            self._problem(key, path, "holds no certificate in PEM")
+        return None
+
+    def _parse_key(self, data: bytes) -> PrivateKeyTypes | None:
+        from rostra.common.private_keys import EncryptedKey, load_private_key
+
+        try:
+            return load_private_key(data)
+        except EncryptedKey:
+            self._problem("key_file", self._settings.key_file, "is encrypted; keys with a password are not supported")
+        except ValueError:
+            self._problem("key_file", self._settings.key_file, "holds no private key in PEM")
         return None
 
     def _check_dates(self, chain: Sequence[Certificate]) -> None:
@@ -184,16 +193,9 @@ def _is_for_clients(certificate: Certificate) -> bool:
 
 def _is_issued(chain: Sequence[Certificate], authorities: Sequence[Certificate]) -> bool:
     """Whether one certificate of the chain was issued directly by an authority, or is one itself."""
-    from cryptography.exceptions import InvalidSignature
+    from rostra.agent.tls.authority import has_issued
 
-    for each in chain:
-        for authority in authorities:
-            try:
-                each.verify_directly_issued_by(authority)
-            except (ValueError, TypeError, InvalidSignature):
-                continue
-            return True
-    return any(each in authorities for each in chain)
+    return any(each == authority or has_issued(authority, each) for each in chain for authority in authorities)
 
 
 def utc_now() -> datetime:

@@ -49,16 +49,18 @@ class ClusterFile(msgspec.Struct, frozen=True, rename="pascal"):
 
 def read_cluster_file(data: bytes) -> ClusterFile:
     """Raises ``BadRequest``, which repeats nothing of the file."""
+    incomplete = BadRequest("this is neither a backup nor a complete cluster.json of rostra init: copy it again", field="init_from")
     try:
         fields = json.loads(decode(data))
-        checksum, version = fields.pop("Checksum"), fields["Version"]
-        if checksum == _checksum(fields):
-            if version != VERSION:
-                raise BadRequest("a later version of rostra has written this file: upgrade this server", field="init_from")
-            return msgspec.convert(fields, ClusterFile)
-    except (ValueError, TypeError, LookupError, AttributeError, RecursionError, msgspec.ValidationError):
-        raise BadRequest("this is neither a backup nor a complete cluster.json of rostra init: copy it again", field="init_from") from None
-    raise BadRequest("the file was changed or damaged after rostra init wrote it: copy it again", field="init_from")
+        if not isinstance(fields, dict) or not {"Checksum", "Version"} <= fields.keys():
+            raise incomplete
+        if fields.pop("Checksum") != _checksum(fields):
+            raise BadRequest("the file was changed or damaged after rostra init wrote it: copy it again", field="init_from")
+        if fields["Version"] != VERSION:
+            raise BadRequest("a later version of rostra has written this file: upgrade this server", field="init_from")
+        return msgspec.convert(fields, ClusterFile)
+    except (ValueError, RecursionError, msgspec.ValidationError):
+        raise incomplete from None
 
 
 def _checksum(fields: dict[str, Any]) -> str:

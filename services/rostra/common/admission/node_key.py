@@ -10,8 +10,9 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from rostra.common.private_keys import load_private_key
 from rostra.common.text_files import as_utf8
 from rostra.errors import RostraError
 
@@ -22,10 +23,10 @@ def read_node_key(path: Path) -> bytes:
     """Returns the key in PEM, in the same form however the file was saved. Raises ``RostraError``."""
     try:
         with path.open("rb") as file:
-            key = load_pem_private_key(as_utf8(file.read(MAX_BYTES)), None)
+            key = load_private_key(as_utf8(file.read(MAX_BYTES)))
     except OSError as error:
         raise RostraError(f"{path}: {error.strerror}") from None
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except (ValueError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey) or not isinstance(key.curve, ec.SECP256R1):
         raise RostraError(f"{path} holds no private key on the curve P-256, in PEM: rostra node key prints one")
@@ -44,7 +45,7 @@ def node_id_of(key: bytes, node: str) -> str:
 
 def _derived(key: bytes, purpose: str) -> str:
     """Every later version must derive the same values."""
-    private = load_pem_private_key(key, None)
+    private = load_private_key(key)
     assert isinstance(private, ec.EllipticCurvePrivateKey), "read_node_key has checked it"
     secret = private.private_numbers().private_value.to_bytes(32)
     return str(uuid.UUID(bytes=HKDF(SHA256(), 16, None, purpose.encode()).derive(secret), version=4))

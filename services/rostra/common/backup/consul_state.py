@@ -234,7 +234,11 @@ def _unpacked(data: bytes | bytearray) -> Any:
         if len(data) * MAP_WEIGHT <= MAX_VALUES:
             return msgpack.unpackb(data, raw=True, strict_map_key=False)
         return msgpack.unpackb(data, raw=True, strict_map_key=False, **_limits())
-    except (ValueError, TypeError):
+    except ValueError:
+        return None
+    except TypeError as error:
+        if "unhashable" not in str(error):  # only a list or a map as a key is a fault of the snapshot
+            raise
         return None
 
 

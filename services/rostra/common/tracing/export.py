@@ -19,6 +19,7 @@ from rostra.common.tracing.steps import SPANS
 log = logging.getLogger("rostra.tracing")
 
 NO_EXTRA: Final = "spans are not exported: %s needs the extra rostra[otel], which is not installed: pip install 'rostra[otel]'"
+SDK_FAILED: Final = "spans are not exported: the OpenTelemetry SDK failed to start; check its version and the OTEL_ variables"
 ENDPOINTS: Final = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
 LAST_SPANS_S: Final = 2.0
 """How long a process that ends waits for the collector."""
@@ -47,10 +48,12 @@ def exporting(service_name: str, node: str) -> Iterator[None]:
         from rostra.common.tracing.sdk import Tracer
 
         tracer = Tracer(service_name, node)
-    except ImportError:
-        log.warning(NO_EXTRA, variable)
-    except Exception as error:  # the SDK raises various errors for its variables
+    except ModuleNotFoundError as error:
+        log.warning(NO_EXTRA, variable, extra={"reason": error})
+    except ValueError as error:
         log.warning("spans are not exported: an OTEL_ variable is wrong", extra={"reason": error})
+    except Exception as error:  # the SDK raises various errors for its variables, and an agent runs without spans
+        log.warning(SDK_FAILED, extra={"reason": repr(error)})
     else:
         SPANS.start = tracer.start
         log.info("exporting spans", extra={"by": tracer.exporters})

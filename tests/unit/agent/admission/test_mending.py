@@ -7,16 +7,18 @@ import logging
 import shutil
 
 import pytest
+from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
 from msgspec.structs import replace
 
 from rostra.agent.admission import mending, reporter
 from rostra.agent.admission.entry import enter, new_heritage
 from rostra.agent.admission.exchange import Renew, ask
 from rostra.agent.config import load
-from rostra.agent.tls.authority import make_key
+from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
+from rostra.common import private_keys
 from rostra.common.admission.node_key import read_node_key
 from rostra.common.role_clients.secrets import SecretKind
 from rostra.errors import RostraError, Unavailable
@@ -71,6 +73,22 @@ async def test_a_lone_server_makes_each_file_from_the_others(tmp_path, caplog):
         assert (server.keys.heritage(), server.keys.gossip_keys("wan")) == (secrets, secrets.gossip_keys)
     await server.start()
     assert files_of(caplog, mending.MENDED) == []
+
+
+async def test_a_changed_library_does_not_make_a_key_corrupt(tmp_path, monkeypatch):
+    server = await Site(tmp_path).server.begin(FILE)
+    before = server.keys.folder.key.read_bytes()
+    monkeypatch.setattr(private_keys, "load_pem_private_key", lambda: None)
+    with pytest.raises(TypeError, match="positional argument"):
+        await server.start()
+    assert server.keys.folder.key.read_bytes() == before
+
+
+@pytest.mark.parametrize("form", [PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL])
+def test_an_encrypted_key_counts_as_corrupt(tmp_path, form):
+    file = tmp_path / "key.pem"
+    file.write_bytes(private_keys.load_private_key(make_key()).private_bytes(Encoding.PEM, form, BestAvailableEncryption(b"secret")))
+    assert not mending.is_whole(file, public_part)
 
 
 async def test_what_only_the_damaged_secrets_had_returns_with_the_first_report(site):

@@ -6,12 +6,17 @@ import logging
 import shutil
 import ssl
 from datetime import timedelta
+from types import SimpleNamespace
 
 import msgspec
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat, load_pem_private_key
 
 from rostra.agent.config.settings import TlsSettings
+from rostra.agent.tls.authority import has_issued
 from rostra.agent.tls.certificates import Certificates, ProcessCertificates
 from rostra.agent.tls.material import read_material, utc_now
 from rostra.errors import ConfigError
@@ -103,6 +108,20 @@ def test_a_key_with_a_password_is_refused(pki: Pki) -> None:
     key = load_pem_private_key(path.read_bytes(), None)
     path.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(b"secret")))
     assert problems(pki.settings()) == (f"tls.internal_rpc.key_file {path}: is encrypted; keys with a password are not supported",)
+
+
+def test_a_ca_whose_key_cannot_sign_has_issued_nothing(pki):
+    real, leaf = (x509.load_pem_x509_certificate(file.read_bytes()) for file in (pki.ca_file, pki.folder / "server.pem"))
+    public_key = X25519PrivateKey.generate().public_key()
+    builder = x509.CertificateBuilder(real.issuer, real.subject, public_key, 1, real.not_valid_before_utc, real.not_valid_after_utc)
+    odd = builder.sign(load_pem_private_key(pki.authority.key, None), SHA256())
+    assert (has_issued(real, leaf), has_issued(odd, leaf)) == (True, False)
+
+
+def test_a_changed_library_is_not_an_untrusted_certificate(pki):
+    changed = SimpleNamespace(verify_directly_issued_by=lambda: None)
+    with pytest.raises(TypeError, match="positional argument"):
+        has_issued(x509.load_pem_x509_certificate(pki.ca_file.read_bytes()), changed)
 
 
 def test_a_folder_of_authorities_counts_whole(pki: Pki, stranger: Pki) -> None:

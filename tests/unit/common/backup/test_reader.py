@@ -48,6 +48,14 @@ def test_names_and_values_need_not_be_text() -> None:
     assert value == KeyValue(b"\xff", b"\0\xfe", 2**64 - 1, create_index=1, modify_index=1)
 
 
+def test_a_changed_library_does_not_make_a_snapshot_corrupt(monkeypatch):
+    records, report = read((0, NODE), (0, {**NODE, "Meta": {("a", "list"): 1}}))
+    assert (len(records), "values that rostra cannot read" in report[0]) == (1, True)
+    monkeypatch.setattr(msgpack, "unpackb", lambda data: None)
+    with pytest.raises(TypeError, match="unexpected keyword"):
+        read((0, NODE))
+
+
 def test_a_session_stays_bound_to_the_checks_in_the_old_field() -> None:
     (_, found), _ = read((0, NODE), session(ID, NodeChecks=["serfHealth"], Checks=["serfHealth", "c"]))
     assert (found.node_checks, found.checks) == (("serfHealth", "c"), ("serfHealth", "c"))

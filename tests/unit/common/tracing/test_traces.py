@@ -5,11 +5,12 @@ from __future__ import annotations
 import logging
 import re
 import sys
+from types import SimpleNamespace
 
 import pytest
 
 from rostra.common.telemetry.logs import TextFormatter
-from rostra.common.tracing.export import asked_by, exporting
+from rostra.common.tracing.export import SDK_FAILED, asked_by, exporting
 from rostra.common.tracing.steps import SPANS, STEP, Step, begin
 from rostra.common.tracing.traces import accept, bounded, log_fields, parts
 
@@ -78,6 +79,15 @@ async def test_without_the_extra_one_line_says_so(monkeypatch: pytest.MonkeyPatc
         assert SPANS.start is None
     (line,) = caplog.messages
     assert line.startswith("spans are not exported: OTEL_TRACES_EXPORTER needs the extra rostra[otel]")
+
+
+@pytest.mark.parametrize(("names", "reason"), [({}, "ImportError"), ({"Tracer": lambda: None}, "TypeError")])
+async def test_a_changed_sdk_is_neither_a_missing_extra_nor_a_wrong_variable(monkeypatch, caplog, names, reason):
+    monkeypatch.setenv("OTEL_TRACES_EXPORTER", "console")
+    monkeypatch.setitem(sys.modules, "rostra.common.tracing.sdk", SimpleNamespace(**names))
+    with exporting("rostra", "n1"):
+        assert SPANS.start is None
+    assert [(each.message, each.reason.partition("(")[0]) for each in caplog.records] == [(SDK_FAILED, reason)]
 
 
 @pytest.mark.parametrize(
