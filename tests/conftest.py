@@ -20,7 +20,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from rostra.common.telemetry import troubles
-from tests.support import slow_clock, tiers
+from tests.support import deprecations, slow_clock, tiers
 from tests.support.costs import Costs
 from tests.support.small_tables import shrink_tables
 
@@ -52,6 +52,7 @@ PATIENCE = 2
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--costs", type=int, default=0, metavar="N", help="print the N test files that used the most CPU time")
     parser.addoption("--slow-clock", action="store_true", help="simulate a slow machine for asyncio's timers")
+    parser.addoption("--strict-deprecations", action="store_true", help="fail a test that causes a deprecation warning")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -61,6 +62,9 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(Costs(config.option.costs))
     if config.option.slow_clock:
         config.pluginmanager.register(slow_clock)
+    if not config.option.strict_deprecations:
+        for line in deprecations.FILTERS:
+            config.addinivalue_line("filterwarnings", line)
 
 
 def pytest_sessionstart() -> None:

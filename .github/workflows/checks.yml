@@ -7,12 +7,14 @@ on:
     branches: [main]
   schedule:
     - cron: "17 2 * * *"
+    - cron: "43 5 * * 1" # only the job "newest"
 
 permissions:
   contents: read
 
 jobs:
   pythons:
+    if: github.event.schedule != '43 5 * * 1'
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     strategy:
@@ -28,7 +30,21 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: PYTHONS=${{ matrix.python }} .ci/run pythons
 
+  newest:
+    if: github.event.schedule == '43 5 * * 1'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2 # for the newest Python
+        with:
+          init-shell: none
+      - run: .ci/run newest
+
   macos:
+    if: github.event.schedule != '43 5 * * 1'
     runs-on: macos-15 # Apple silicon
     timeout-minutes: 20
     strategy:
@@ -40,11 +56,12 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: ${{ matrix.python }}
-      - run: python -m pip install --upgrade pip
-      - run: python -m pip install --constraint .ci/constraints.txt . --group test
+      - run: python -m pip install -c constraints.txt pip
+      - run: python -m pip install -c constraints.txt --build-constraint constraints.txt . --group test
       - run: python -m pytest --noconftest tests/process/macos/scenarios.py
 
   stages:
+    if: github.event.schedule != '43 5 * * 1'
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ matrix.stage == 'seeds' && 240 || 90 }}
     container:
@@ -53,11 +70,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # Each night, this job and "pythons" run every stage of .ci/run full, and new seeds.
+        # Each night, this job and "pythons" run every stage of .ci/run full except "newest", and new seeds.
         stage: >-
           ${{ fromJSON(github.event_name == 'schedule'
           && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "operations", "process", "interop",
-          "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all", "newest", "seeds"]'
+          "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all", "seeds"]'
           || '["static", "site", "quick", "unit", "samples", "released"]') }}
     steps:
       - uses: actions/checkout@v4

@@ -3,17 +3,18 @@
 FROM python:3.13.15-slim-bookworm AS build
 WORKDIR /src
 ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
+COPY constraints.txt ./
+RUN pip install -c constraints.txt pip hatchling && python -m venv --without-pip /opt/rostra
 # The libraries are in a separate layer, which stays cached when rostra's source changes.
-COPY deploy/docker/constraints.txt ./
-RUN python -m venv /opt/rostra && /opt/rostra/bin/pip install --requirement constraints.txt
-RUN pip install hatchling==1.33.0
 COPY pyproject.toml LICENSE ./
 COPY docs/package.md docs/
+COPY services/rostra/version.py services/rostra/
+RUN pip --python /opt/rostra install -c constraints.txt --build-constraint constraints.txt --only-deps '.[aws,k8s,otel]'
 COPY proto proto
 COPY services services
 COPY gateway gateway
 RUN pip wheel --no-deps --no-build-isolation --wheel-dir dist . \
- && /opt/rostra/bin/pip install --no-index "$(echo dist/*.whl)[aws,k8s,otel]" && /opt/rostra/bin/pip uninstall --yes pip
+ && pip --python /opt/rostra install --no-index "$(echo dist/*.whl)[aws,k8s,otel]"
 
 FROM python:3.13.15-slim-bookworm
 LABEL org.opencontainers.image.title="rostra" \

@@ -35,6 +35,14 @@ WORKER_CRASHES_ONCE = "import os\n" + FAILS_ONCE.replace("assert has_run", "asse
 CHILD_CRASHES_ONCE = "import subprocess, sys\n" + FAILS_ONCE.replace(
     "assert has_run", "assert has_run or subprocess.call([sys.executable, '-c', 'import os; os.abort()']) == 0"
 )
+WARNINGS = ["DeprecationWarning", "PendingDeprecationWarning", "FutureWarning", "CryptographyDeprecationWarning", "UserWarning"]
+WARNS = f"""\
+import pytest, warnings
+from cryptography.utils import CryptographyDeprecationWarning
+@pytest.mark.parametrize("category", [{", ".join(WARNINGS)}])
+def test_it(category):
+    warnings.warn("old", category)
+"""
 LISTED = [name.removeprefix("tests/") for name in runpy.run_path(str(THIRD_PARTY_TESTS))["REPEATABLE"]]
 PROPERTY = "from hypothesis import given, strategies\n@given(strategies.none())\ndef test_it(value):\n    pass\n"
 
@@ -155,9 +163,34 @@ def test_the_workflow_and_the_manual_have_every_stage():
     assert set(re.findall(r"(?m)^stage_(\w+)", script)) == stages
     jobs = yaml.safe_load((TESTS.parent / ".github/workflows/checks.yml").read_text())["jobs"]
     nightly, each_commit = map(json.loads, re.findall(r"\[[^]]*]", jobs["stages"]["strategy"]["matrix"]["stage"]))
-    assert (each_commit, {*nightly, "pythons"}) == (ci, stages)
+    assert (each_commit, {*nightly, "pythons", "newest"}) == (ci, stages)
     manual = (TESTS.parent / "docs/contributing/tests.md").read_text()
     assert [stage for stage in stages if f"| `{stage}` |" not in manual] == []
+
+
+@pytest.mark.ci
+def test_the_workflow_runs_the_newest_libraries_weekly():
+    workflow = yaml.safe_load((TESTS.parent / ".github/workflows/checks.yml").read_text())
+    [weekly] = [each["cron"] for each in workflow[True]["schedule"] if not each["cron"].endswith("*")]  # YAML reads "on" as true
+    conditions = {name: job["if"] for name, job in workflow["jobs"].items()}
+    assert conditions.pop("newest") == f"github.event.schedule == '{weekly}'"
+    assert set(conditions.values()) == {f"github.event.schedule != '{weekly}'"}
+    assert workflow["jobs"]["newest"]["steps"][-1] == {"run": ".ci/run newest"}
+
+
+@pytest.mark.ci
+def test_ci_sets_no_variable_of_pip_and_only_one_stage_is_strict_about_deprecations():
+    script = (TESTS.parent / ".ci/run").read_text()
+    assert re.findall(r"\bPIP_\w+", script) == []
+    stages = re.findall(r"(?ms)^stage_(\w+)(.*?)(?=^\w|\Z)", script)
+    assert [name for name, body in stages if "--strict-deprecations" in body] == ["newest"]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("options", "failed"), [([], ["UserWarning"]), (["--strict-deprecations"], WARNINGS)])
+def test_a_deprecation_fails_a_test_only_on_request(tmp_path, options, failed):
+    done = Project(tmp_path, {"unit/test_a.py": WARNS}).run(PYTEST, "-q", *options)
+    assert re.findall(r"FAILED \S+::test_it\[(\w+)", done.stdout) == failed
 
 
 @pytest.mark.ci

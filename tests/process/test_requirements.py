@@ -7,10 +7,15 @@ import os
 import re
 import subprocess
 import sys
+import threading
 import tomllib
+from contextlib import contextmanager
+from functools import partial
+from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
 import grpc
+import jwt
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
@@ -20,10 +25,12 @@ from packaging.version import Version
 
 from rostra.common.rpc.caller import TOKEN_KEY
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc
+from tests.support.lock import LOCK
 from tests.support.pressure import stretched
 from tests.support.proxies import with_proxies
 from tests.support.waiting import eventually
 from tests.support.wake_ups import unread_wake_ups
+from tests.unit.catalog.acl.logins.credentials import CURVE, ED25519, RSA, STRANGER, pem, signed
 
 from .harness.defaults import SOON_S
 from .harness.machines import site_in
@@ -38,6 +45,7 @@ CONDA = Path(os.environ.get("ROSTRA_CONDA") or Path.home() / ".cache/rostra-cond
 APPLE_SILICON = "aarch64-apple-darwin"
 APPLICATION = ("fastapi==0.115.6", "uvicorn==0.34.0", "opentelemetry-exporter-otlp==1.38.0", "google-cloud-pubsub==2.33.0")
 """These need a protobuf before 7."""
+SIGNING_KEYS = {"ES256": CURVE, "RS256": RSA, "EdDSA": ED25519}
 EVERY_MODULE = """\
 import importlib, pkgutil, rostra
 for module in pkgutil.walk_packages(rostra.__path__, "rostra."):
@@ -94,6 +102,17 @@ def test_on_other_systems_all_requirements_have_wheels(wheel: Path, system: str,
     assert ("uvloop==" in resolved) == ("psutil==" in resolved) == (system == APPLE_SILICON)
 
 
+@pytest.mark.parametrize("python", re.findall(r"Python :: (3\.\d+)", "\n".join(PROJECT["classifiers"])))
+@pytest.mark.parametrize("system", ["x86_64-manylinux_2_28", "aarch64-manylinux_2_28", APPLE_SILICON, "x86_64-apple-darwin"])
+def test_the_lock_file_has_a_wheel_of_each_library_of_the_readme(wheel, system, python, monkeypatch):
+    monkeypatch.setenv("MACOSX_DEPLOYMENT_TARGET", "15.0" if python == "3.15" else "13.0")  # docs/reference/macos.md
+    flags = (f"--python-platform={system}", f"--python-version={python}", "--only-binary=:all:", "--no-header", "--no-annotate")
+    wanted = (f"--constraints={LOCK}", f"--group={ROOT / 'pyproject.toml'}:test", ROOT / "pyproject.toml")
+    resolved = must(*UV, "pip", "compile", *flags, *wanted).split()
+    assert "grpcio" in " ".join(resolved)
+    assert set(resolved) - set(LOCK.read_text().split()) == set()
+
+
 def test_pip_replaces_no_package_of_an_application(wheel: Path, tmp_path: Path) -> None:
     """pip ignores what the installed packages require. It takes the newest version of a missing package, and all that this needs."""
     python = environment_with(tmp_path, *APPLICATION)
@@ -113,7 +132,7 @@ def test_a_secure_cluster_runs_on_the_lowest_bounds(wheel: Path, tmp_path: Path)
     pins = (f"{name}=={version}" for name, version in lowest.items())
     python = environment_with(tmp_path / "lowest", f"{wheel}[{','.join(extras)}]", *pins)
     assert lowest.items() <= versions_in(python).items()
-    must(python, "-I", "-Werror", "-c", EVERY_MODULE)
+    must(python, "-I", "-Werror", "-Wignore::DeprecationWarning", "-c", EVERY_MODULE)
     assert unread_wake_ups(python, tmp_path, takes_all=True) == 0
     run_secure_cluster(python, tmp_path)
 
@@ -143,4 +162,36 @@ def run_secure_cluster(python: Path, folder: Path) -> None:
             assert "rostra.v1.CatalogService" in ProtoReflectionDescriptorDatabase(channel).get_services()
             said = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=SOON_S)
             assert said.status == health_pb2.HealthCheckResponse.SERVING
+
+        check_logins(client.api, "given", {"JWTValidationPubKeys": list(map(pem, SIGNING_KEYS.values()))})
+        with serving_keys(folder) as url:
+            check_logins(client.api, "fetched", {"JWKSURL": url})
         assert "Traceback" not in server.output + client.output
+
+
+@contextmanager
+def serving_keys(folder):
+    """Yields the URL of a key set with ``SIGNING_KEYS``, and with keys that each version of PyJWT refuses in its own way."""
+    entries = [jwt.get_algorithm_by_name(name).to_jwk(key.public_key(), as_dict=True) for name, key in SIGNING_KEYS.items()]
+    unreadable = [{"kty": "oct"}, {"kty": "EC"}, {"kty": "RSA", "n": 5, "e": None}, {"kty": "OKP", "crv": "Ed25519", "x": "!"}]
+    (folder / "keys.json").write_text(json.dumps({"keys": [*unreadable, *entries]}))
+    with HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=folder)) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}/keys.json"
+        finally:
+            server.shutdown()
+
+
+def check_logins(api, method, config):
+    def log_in(token):
+        return api.ask("POST", "/v1/acl/login", {"AuthMethod": method, "BearerToken": token}, headers={"X-Consul-Token": ""})
+
+    assert api.put("/v1/acl/auth-method", {"Name": method, "Type": "jwt", "Config": config}).is_success
+    assert api.put("/v1/acl/binding-rule", {"AuthMethod": method, "BindType": "service", "BindName": "web"}).is_success
+    for algorithm, key in SIGNING_KEYS.items():
+        response = log_in(signed(None, key, algorithm))
+        assert response.is_success, response.text
+        assert response.json()["ServiceIdentities"][0]["ServiceName"] == "web"
+    response = log_in(signed(None, STRANGER))
+    assert (response.status_code, "no known key" in response.text) == (403, True)

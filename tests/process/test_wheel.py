@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.lock import LOCK
 from tests.support.pressure import stretched
 from tests.support.proxies import with_proxies
 
@@ -127,7 +128,7 @@ def install(wheel: Path, environment: Path, *flags: str) -> Installed:
         "--quiet",
         "--disable-pip-version-check",
     ]
-    must([*pip, "--only-binary=:all:", *flags, str(wheel)], wheel.parent)
+    must([*pip, "--only-binary=:all:", f"--constraint={LOCK}", *flags, str(wheel)], wheel.parent)
     return Installed(wheel, environment)
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from ..process.deploy.previous import LAST, ROOT, SOURCES, commit_of
+from ..support import deprecations
 from .sets import FURTHER, STEADY
 
 HERE = Path(__file__).parent
@@ -39,7 +40,8 @@ def run_pytest(tree, exceptions, arguments, new_tree=ROOT):
     """Returns the exit code."""
     shutil.copy(HERE / "released_plugin.py", tree)
     environment = os.environ | {"RELEASED_NEW_TREE": str(new_tree.resolve()), "RELEASED_EXCEPTIONS": json.dumps(exceptions)}
-    return subprocess.call([sys.executable, "-m", "pytest", "-p", "released_plugin", *arguments], cwd=tree, env=environment)
+    filters = [f"-W{line}" for line in deprecations.FILTERS]
+    return subprocess.call([sys.executable, "-m", "pytest", "-p", "released_plugin", *filters, *arguments], cwd=tree, env=environment)
 
 
 def main():

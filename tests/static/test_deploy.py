@@ -27,6 +27,7 @@ from rostra.agent.config.values import ALL_ROLES
 from rostra.cli.commands import init
 from rostra.errors import ConfigError
 from rostra.version import VERSION
+from tests.support.lock import LOCK, locked_versions
 
 from .deploy_files import DEPLOY, SPLIT, documents
 
@@ -251,15 +252,22 @@ def test_every_image_is_of_this_version() -> None:
     assert len(set(re.findall(r"^FROM (python:3\.\d+\.\d+-\S+)", dockerfile, re.MULTILINE))) == 1
 
 
-def test_the_image_has_exact_versions_that_the_package_takes() -> None:
-    lines = (DEPLOY / "docker" / "constraints.txt").read_text().splitlines()
-    pinned = dict(line.split("==") for line in lines if not line.startswith("#"))
-    versions = {canonicalize_name(name): version for name, version in pinned.items()}
-    project = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())["project"]
-    extras = [line for extra in ("aws", "k8s", "otel") for line in project["optional-dependencies"][extra]]
-    for requirement in map(Requirement, [*project["dependencies"], *extras]):
-        if requirement.marker is None or requirement.marker.evaluate({"sys_platform": "linux"}):
-            assert requirement.specifier.contains(versions[canonicalize_name(requirement.name)]), requirement
+@pytest.mark.parametrize("name", ["docker/Dockerfile", "debian/build"])
+def test_the_image_and_the_package_download_only_with_the_lock_file(name):
+    commands = re.findall(r"\bpip (?:--python \S+ )?install (.*)", (DEPLOY / name).read_text())
+    downloads = [command for command in commands if "--no-index" not in command]
+    assert downloads
+    assert [command for command in downloads if not re.search(rf"(-c|--constraint) {LOCK.name} ", command)] == []
+
+
+def test_the_lock_file_meets_each_requirement():
+    document = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())
+    project, groups = document["project"], document["dependency-groups"]
+    lists = [document["build-system"]["requires"], project["dependencies"], *project["optional-dependencies"].values()]
+    lines = [line for each in (*lists, groups["test"], groups["site"], groups["dev"]) for line in each if isinstance(line, str)]
+    versions = locked_versions()
+    for requirement in map(Requirement, lines):
+        assert requirement.specifier.contains(versions[canonicalize_name(requirement.name)]), requirement
 
 
 @pytest.mark.parametrize(
@@ -299,10 +307,6 @@ def test_the_files_that_the_instructions_name_are_there() -> None:
     named = set(re.findall(r"deploy/[\w./@-]+\w", text))
     assert len(named) > 10
     assert [name for name in named if not (DEPLOY.parent / name).exists()] == []
-
-
-def test_the_quick_start_prefers_wheels_which_intel_macs_have_only_for_older_versions() -> None:
-    assert "--prefer-binary" in re.search(r"pip install .*", (DEPLOY.parent / "README.md").read_text())[0]
 
 
 @pytest.mark.parametrize("service", ["gossip", "consensus", "catalog", "dns", "gateway"])

@@ -21,6 +21,7 @@ from typing import Final
 import pytest
 
 from rostra.version import VERSION
+from tests.support.lock import LOCK
 from tests.support.proxies import with_proxies
 
 from ..stack.isolation import NAMESPACES, ROOT, require_namespaces
@@ -45,7 +46,7 @@ def base() -> Path:
 
 def wheels() -> Path:
     """Returns a folder with all that the Dockerfile installs."""
-    return cached(f"wheels-{_digest(DOCKER / 'constraints.txt', DOCKER / 'Dockerfile')}", _download_wheels)
+    return cached(f"wheels-{_digest(LOCK, ROOT / 'pyproject.toml')}", _download_wheels)
 
 
 def cached(name: str, make: Callable[[Path], None]) -> Path:
@@ -104,9 +105,9 @@ def _download_packages(root: Path) -> None:
 
 
 def _download_wheels(target: Path) -> None:
-    tools = re.findall(r"pip install (\S+==\S+)", (DOCKER / "Dockerfile").read_text())
     options = ("--only-binary=:all:", "--python-version", _python_version(), "--dest", target)
-    _run(sys.executable, "-m", "pip", "download", *options, "--requirement", DOCKER / "constraints.txt", *tools)
+    locked = ("--constraint", LOCK, "--build-constraint", LOCK)
+    _run(sys.executable, "-m", "pip", "download", *options, *locked, "pip", "hatchling", ".[aws,k8s,otel]")
     (target / "pip.conf").write_text("[global]\nno-index = true\nfind-links = /mnt\n")
 
 

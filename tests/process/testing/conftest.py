@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from rostra.testing.launcher import Launcher
+from tests.support import deprecations
 
 NETWORK = "127.34.0.0/16"
 SETTINGS = f"""\
@@ -26,9 +27,10 @@ def launcher() -> Iterator[Launcher]:
 
 
 @pytest.fixture
-def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> pytest.Pytester:
+def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, pytestconfig: pytest.Config) -> pytest.Pytester:
     """A folder whose tests use agents. Of the installed plugins, only rostra's is loaded: the others take a second to import."""
-    pytester.makeini(SETTINGS)
+    filters = [] if pytestconfig.option.strict_deprecations else deprecations.FILTERS
+    pytester.makeini(SETTINGS + "".join(f"  {line}\n" for line in filters))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     monkeypatch.setenv("PYTEST_PLUGINS", "rostra.testing.plugin")
     return pytester
