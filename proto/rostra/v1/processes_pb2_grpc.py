@@ -152,7 +152,7 @@ class ProcessServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetList(self, request, context):
-        """GetList returns the process list to a process that does not report, or not yet. Since 0.11.
+        """GetList returns the process list to a process that does not report, or not yet.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -69,7 +69,7 @@ class ProcessServiceStub:
     Relay: _grpc.UnaryStreamMultiCallable[_processes_pb2.RelayRequest, _processes_pb2.RelayResponse]
     """Relay sends a command to all processes except the caller, and returns each result."""
     GetList: _grpc.UnaryUnaryMultiCallable[_processes_pb2.GetListRequest, _processes_pb2.GetListResponse]
-    """GetList returns the process list to a process that does not report, or not yet. Since 0.11."""
+    """GetList returns the process list to a process that does not report, or not yet."""
 
 @_typing.type_check_only
 class ProcessServiceAsyncStub(ProcessServiceStub):
@@ -81,7 +81,7 @@ class ProcessServiceAsyncStub(ProcessServiceStub):
     Relay: _aio.UnaryStreamMultiCallable[_processes_pb2.RelayRequest, _processes_pb2.RelayResponse]  # type: ignore[assignment]
     """Relay sends a command to all processes except the caller, and returns each result."""
     GetList: _aio.UnaryUnaryMultiCallable[_processes_pb2.GetListRequest, _processes_pb2.GetListResponse]  # type: ignore[assignment]
-    """GetList returns the process list to a process that does not report, or not yet. Since 0.11."""
+    """GetList returns the process list to a process that does not report, or not yet."""
 
 class ProcessServiceServicer(metaclass=_abc_1.ABCMeta):
     """ProcessService is offered by the process with the gossip role, only to the other processes of its node."""
@@ -108,7 +108,7 @@ class ProcessServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _processes_pb2.GetListRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_processes_pb2.GetListResponse, _abc.Awaitable[_processes_pb2.GetListResponse]]:
-        """GetList returns the process list to a process that does not report, or not yet. Since 0.11."""
+        """GetList returns the process list to a process that does not report, or not yet."""
 
 def add_ProcessServiceServicer_to_server(servicer: ProcessServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
