@@ -13,6 +13,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.process.deploy.previous import RELEASES
+from tests.support.lock import not_locked
 from tests.support.waiting import eventually
 
 from ..stack.isolation import ROOT, Arguments, in_namespaces
@@ -135,6 +136,10 @@ def test_the_image_writes_secrets_into_a_mounted_folder_and_has_the_extras() -> 
         in_agent("rostra", "kv", "put", "a", "1")
         eventually(lambda: "trace_id" in machine.run("sh", "-c", "podman logs agent 2>&1"), LIMIT_S, "a span is exported")
         in_agent("python", "-c", "import yaml, opentelemetry.exporter.otlp.proto.grpc.trace_exporter")
+
+        listing = "import importlib.metadata as m\nfor each in m.distributions(): print(each.name, each.version)"
+        libraries = map(str.split, in_agent("python", "-c", listing).splitlines())
+        assert [name for name, _ in not_locked(libraries)] == ["rostra"]
 
 
 @with_image
