@@ -54,9 +54,10 @@ class JwtVerifier:
             return await self._read(token, keys)
         except PermissionDenied:  # the provider may have a new key, under a new ID or under the same
             renewed = await self.fetched.renewed(key_id, at_once=self._from_provider)
-            if renewed == keys:
+            unreadable = self.fetched.unreadable(key_id)
+            if renewed == keys and not unreadable:
                 raise
-        return await self._read(token, renewed)
+        return await self._read(token, renewed, unreadable)
 
-    async def _read(self, token: str, keys: Sequence[Key]) -> Claims:
-        return await asyncio.to_thread(read_claims, token, keys, self._settings.algorithms)  # each key takes up to 1 ms
+    async def _read(self, token: str, keys: Sequence[Key], unreadable: str = "") -> Claims:
+        return await asyncio.to_thread(read_claims, token, keys, self._settings.algorithms, unreadable)  # each key takes up to 1 ms

@@ -22,7 +22,6 @@ KEPT_S: Final = 3600.0
 PAUSE_S: Final = 10.0
 """Shortest time between two fetches for tokens that no known key has signed. Anybody can send such tokens."""
 NO_KEYS: Final = "the provider publishes no usable key, so nobody can log in: configure it to sign with a key pair, not with HS256"
-UNREADABLE: Final = "the key of the provider cannot be read"
 EXPOSED: Final = "keys of an auth method are fetched without encryption: anyone who can modify this traffic can log in"
 
 
@@ -48,12 +47,18 @@ class FetchedKeys:
 
     async def renewed(self, key_id: str, *, at_once: bool = False) -> Sequence[Key]:
         """The same after another fetch, unless there has just been one and ``at_once`` is false. Raises ``Unavailable`` if no keys are
-        recent enough, and ``PermissionDenied`` if the only keys that fit are unreadable."""
+        recent enough."""
         await self._fetch_again(at_once=at_once)
-        keys = self._with_id(key_id)
-        if not keys and (problem := self._unreadable(key_id)):
-            raise PermissionDenied(problem)
-        return keys
+        return self._with_id(key_id)
+
+    def unreadable(self, key_id: str) -> str:
+        """Returns why the key with this ID cannot be read, or an empty string. In a set without a usable key, any other key counts too."""
+        reasons = self._key_set.unreadable
+        if not self._key_set.keys and key_id not in reasons:
+            key_id = next(iter(reasons), "")
+        if key_id not in reasons or self._with_id(key_id):
+            return ""
+        return f'the key "{key_id[:200]}" of the provider cannot be read: {reasons[key_id]}'
 
     async def description(self) -> dict[str, Any]:
         """What the provider publishes about itself at its discovery URL. It is fetched with the keys."""
@@ -81,7 +86,9 @@ class FetchedKeys:
         self._key_set = await asyncio.to_thread(read_key_set, document)
         self._fetched_at = self._tried_at = self._clock()
         warnings = [f"{EXPOSED} ({self._exposed})"] if self._exposed else []
-        return warnings if self._key_set.keys else [*warnings, self._unreadable("") or NO_KEYS]
+        if not self._key_set.keys:
+            warnings += filter(None, [NO_KEYS, self.unreadable("")])
+        return warnings
 
     async def _renew(self) -> None:
         try:
@@ -115,22 +122,13 @@ class FetchedKeys:
             log.warning(EXPOSED, extra={"url": target.shown})
 
     def _with_id(self, key_id: str) -> Sequence[Key]:
-        keys = [key for key in self._key_set.keys if _fits(key.id, key_id)]
+        keys = [key for key in self._key_set.keys if not key_id or key.id in ("", key_id)]
         if len(keys) > MAX_KEYS:
             raise PermissionDenied(f"more than {MAX_KEYS} keys of the provider fit the token: it needs a key ID (kid) that names one")
         return keys
 
-    def _unreadable(self, key_id: str) -> str:
-        """Returns the error message for an unreadable key that fits the ID, or an empty string."""
-        return next((f"{UNREADABLE}: {reason}" for each, reason in self._key_set.unreadable.items() if _fits(each, key_id)), "")
-
     def _age_s(self) -> float:
         return abs(self._clock() - self._fetched_at)  # the clock can be set back
-
-
-def _fits(key_id: str, wanted_id: str) -> bool:
-    """Whether a key can have signed a token that names ``wanted_id``. An empty ID on either side fits every other."""
-    return not wanted_id or key_id in ("", wanted_id)
 
 
 def _document(page: Page) -> dict[str, Any]:

@@ -48,8 +48,8 @@ def key_id_of(token: str) -> str:
         return str(jwt.get_unverified_header(token).get("kid") or "")
 
 
-def read_claims(token: str, keys: Sequence[Key], algorithms: Sequence[str]) -> Claims:
-    """The claims, if one of the keys has signed them."""
+def read_claims(token: str, keys: Sequence[Key], algorithms: Sequence[str], unreadable: str = "") -> Claims:
+    """The claims, if one of the keys has signed them. ``unreadable`` is the error to report if the token's own key could not be loaded."""
     with _parsing():
         used = jwt.get_unverified_header(token).get("alg", "")
     if used not in algorithms:
@@ -58,7 +58,7 @@ def read_claims(token: str, keys: Sequence[Key], algorithms: Sequence[str]) -> C
     for key in keys:
         if used in key.algorithms and (payload := _verified_payload(token, key, used)) is not None:
             return _decode(payload)
-    raise PermissionDenied(NO_KEY)
+    raise PermissionDenied(unreadable or NO_KEY)
 
 
 def check_claims(claims: Claims, settings: JwtSettings, now_s: float, *, needs_expiration: bool = False) -> None:

@@ -76,17 +76,23 @@ async def test_an_unreadable_key_is_not_a_bad_signature(provider, clock):
     _, document = provider.pages["/keys"] = key_set(one=CURVE)
     good = document["keys"][0]
     document["keys"] = [{**good, "kid": "two", "crv": "P-999"}]
+    reason = 'the key "two" of the provider cannot be read: Unsupported crv'
     verifier = Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys"))
-    [warning] = await verifier.prepare()
-    assert warning.startswith(f"{key_sets.UNREADABLE}: Unsupported crv")
+    consequence, cause = await verifier.prepare()
+    assert (consequence, cause.startswith(reason)) == (key_sets.NO_KEYS, True)
+    with pytest.raises(PermissionDenied, match=f"^{reason}"):
+        await verifier.verify(signed())
+    with pytest.raises(PermissionDenied, match="it is signed with HS256"):
+        await verifier.verify(signed(None, "secret" * 10, "HS256"))
 
-    document["keys"].append(good)
+    document["keys"] += [good, {"kty": "OKP", "crv": "X25519"}]
     assert await verifier.prepare() == []
     await verifier.verify(signed(headers={"kid": "one"}))
-    with pytest.raises(PermissionDenied, match=f"^{key_sets.UNREADABLE}: Unsupported crv"):
+    with pytest.raises(PermissionDenied, match=f"^{reason}"):
         await verifier.verify(signed(headers={"kid": "two"}))
-    with pytest.raises(PermissionDenied, match="no known key"):
-        await verifier.verify(signed(headers={"kid": "three"}))
+    for headers in (None, {"kid": "one"}, {"kid": "three"}):
+        with pytest.raises(PermissionDenied, match="no known key"):
+            await verifier.verify(signed(None, STRANGER, headers=headers))
 
 
 async def test_a_changed_library_does_not_empty_the_key_set(provider, clock, monkeypatch):
