@@ -180,7 +180,7 @@ class MemberCheck:
                 claim = MemberClaim(key=key, node=node, as_link=True)
             elif key == self._own_key:
                 claim = None
-            elif not any(has_issued(each, certificate) for each in x509.load_pem_x509_certificates(holder.authorities)):
+            elif not any(_is_proven_issuer(each, certificate) for each in x509.load_pem_x509_certificates(holder.authorities)):
                 claim = MemberClaim(key=key, as_server=holder.as_server)
             else:
                 claim = None if holder.as_server else MemberClaim(key=key, node=node, is_unnamed=not node)
@@ -224,3 +224,10 @@ def _nodes_in(certificate: x509.Certificate) -> Iterator[str]:
         if isinstance(extension.value, x509.SubjectAlternativeName):
             uris = extension.value.get_values_for_type(x509.UniformResourceIdentifier)
             yield from (uri.removeprefix(NODE_URI) for uri in uris if uri.startswith(NODE_URI))
+
+
+def _is_proven_issuer(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        return has_issued(authority, certificate)
+    except UnsupportedAlgorithm:
+        return False

@@ -78,12 +78,14 @@ def make_key() -> bytes:
 
 
 def has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
-    """Whether the CA has signed the certificate directly."""
+    """Whether the CA has signed the certificate directly. Raises ``UnsupportedAlgorithm`` if that cannot be verified."""
     try:
-        if not isinstance(authority.public_key(), get_args(CertificateIssuerPublicKeyTypes)):
-            return False
         certificate.verify_directly_issued_by(authority)
-    except (ValueError, InvalidSignature, UnsupportedAlgorithm):
+    except (ValueError, InvalidSignature):
+        return False
+    except TypeError:
+        if isinstance(authority.public_key(), get_args(CertificateIssuerPublicKeyTypes)):
+            raise  # only a key that cannot sign explains this error
         return False
     return True
 

@@ -99,8 +99,8 @@ class _Reader:
         if chain and key is not None and key.public_key() != chain[0].public_key():
             self._problem("key_file", settings.key_file, f"is not the key of {section}.cert_file {settings.cert_file}")
         is_checked = section == FOR_AGENTS and not settings.renews_itself
-        if chain and authorities and is_checked and not _is_issued(chain, [each for _, _, each in authorities]):
-            self._problem("cert_file", settings.cert_file, "is not from an authority that this agent trusts: other agents would reject it")
+        if chain and authorities and is_checked and (problem := _issuer_problem(chain, [each for _, _, each in authorities])):
+            self._problem("cert_file", settings.cert_file, problem)
         if self.problems or not chain or chain_pem is None or key_pem is None:
             return None
         own = (Lifetime.of(f"{section}.cert_file", settings.cert_file, each, renews_itself=settings.renews_itself) for each in chain)
@@ -191,11 +191,18 @@ def _is_for_clients(certificate: Certificate) -> bool:
         return True
 
 
-def _is_issued(chain: Sequence[Certificate], authorities: Sequence[Certificate]) -> bool:
-    """Whether one certificate of the chain was issued directly by an authority, or is one itself."""
+def _issuer_problem(chain: Sequence[Certificate], authorities: Sequence[Certificate]) -> str:
+    """Returns an empty string if one certificate of the chain was issued directly by an authority, or is one itself."""
+    from cryptography.exceptions import UnsupportedAlgorithm
+
     from rostra.agent.tls.authority import has_issued
 
-    return any(each == authority or has_issued(authority, each) for each in chain for authority in authorities)
+    try:
+        if any(each == authority or has_issued(authority, each) for each in chain for authority in authorities):
+            return ""
+    except UnsupportedAlgorithm as error:
+        return f"cannot be verified against its CA: {error}"
+    return "is not from an authority that this agent trusts: other agents would reject it"
 
 
 def utc_now() -> datetime:

@@ -50,10 +50,10 @@ def exporting(service_name: str, node: str) -> Iterator[None]:
         tracer = Tracer(service_name, node)
     except ModuleNotFoundError as error:
         log.warning(NO_EXTRA, variable, extra={"reason": error})
-    except ValueError as error:
-        log.warning("spans are not exported: an OTEL_ variable is wrong", extra={"reason": error})
-    except Exception as error:  # the SDK raises various errors for its variables, and an agent runs without spans
+    except (ImportError, AttributeError, TypeError) as error:
         log.warning(SDK_FAILED, extra={"reason": repr(error)})
+    except Exception as error:  # the SDK raises various errors for its variables
+        log.warning("spans are not exported: an OTEL_ variable is wrong", extra={"reason": error})
     else:
         SPANS.start = tracer.start
         log.info("exporting spans", extra={"by": tracer.exporters})

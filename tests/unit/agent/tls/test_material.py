@@ -118,6 +118,14 @@ def test_a_ca_whose_key_cannot_sign_has_issued_nothing(pki):
     assert (has_issued(real, leaf), has_issued(odd, leaf)) == (True, False)
 
 
+def test_a_ca_on_an_unsupported_curve_is_named(pki):
+    p256, unknown = bytes.fromhex("2a8648ce3d030107"), bytes.fromhex("2a811ccf5501822d")  # the second is SM2
+    data = ssl.PEM_cert_to_DER_cert(pki.ca_file.read_text())
+    pki.ca_file.write_text(ssl.DER_cert_to_PEM_cert(data.replace(p256, unknown)))
+    [problem] = problems(pki.settings())
+    assert "server.pem: cannot be verified against its CA: Curve" in problem
+
+
 def test_a_changed_library_is_not_an_untrusted_certificate(pki):
     changed = SimpleNamespace(verify_directly_issued_by=lambda: None)
     with pytest.raises(TypeError, match="positional argument"):
