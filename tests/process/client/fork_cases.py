@@ -268,6 +268,9 @@ def child_has_the_last_known_settings_during_an_outage() -> None:
         with closing(server.accept()[0]) as connection:
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
             loaded.result()
+    # The watch logs the outage. If Python forks while a thread writes to stderr, the child inherits the stream's lock, and hangs.
+    while not cut_off.keys.settings("").is_old:
+        pass
     in_child(child)
 
 
