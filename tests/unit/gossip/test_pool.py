@@ -253,12 +253,12 @@ async def test_known_peers_are_found_again_after_a_restart(pools: Pools, tmp_pat
 
 async def test_who_left_on_purpose_returns_only_when_told(pools: Pools, tmp_path: Path) -> None:
     a = await pools.start("a")
-    storage = PoolStorage(tmp_path, "lan")
-    storage.save_peers(structs.replace(storage.load_peers(), addresses=(str(a.address),), has_left=True))
-    told = await pools.start("told", storage=storage, rejoins_after_leave=True)
+    storages = {name: PoolStorage(tmp_path / name, "lan") for name in ("told", "untold")}  # a running pool rewrites its file
+    for storage in storages.values():
+        storage.save_peers(structs.replace(storage.load_peers(), addresses=(str(a.address),), has_left=True))
+    told = await pools.start("told", storage=storages["told"], rejoins_after_leave=True)
     await has(told, lambda: len(told.members()) == 2)
-    storage.save_peers(structs.replace(storage.load_peers(), addresses=(str(a.address),), has_left=True))
-    untold = await pools.start("untold", storage=storage)
+    untold = await pools.start("untold", storage=storages["untold"])
     for _ in range(20):  # more than the first dial takes
         await asyncio.sleep(0)
     assert "streams_opened" not in untold.stats()
