@@ -31,7 +31,7 @@ def pem(key: Any) -> str:
 def signed(claims: dict[str, Any] | None = None, key: Any = CURVE, algorithm: str = "ES256", headers: dict[str, Any] | None = None) -> str:
     """A token with these claims, issued now if they have no times."""
     payload = json.dumps(claims or {"iat": int(time.time())}).encode()
-    return jwt.PyJWS().encode(payload, jwt.Key.load(key, algorithm), algorithm, headers=headers)
+    return jwt.PyJWS().encode(payload, None if algorithm == "none" else jwt.Key.load(key, algorithm), algorithm, headers=headers)
 
 
 def certificate(address: str = "127.45.1.1", key: Any = CURVE) -> str:
