@@ -3,7 +3,8 @@
 It tells the other nodes in gossip tags if the node lacks its catalog or its local role, which troubles its processes have, and at which
 hosts their ports are. A file remembers the roles of the other processes, so that one which does not start after a power cut is missed too.
 It also has their hosts, or autopilot would move the server at each start of gossip. If local shares the data directory, the file has the
-ID of the machine's boot too, because the results of its checks do not count after a reboot.
+ID of the machine's boot too, because the results of its checks do not count after a reboot. Otherwise it has the address at which local
+reached gossip, because a new one takes longer to find.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from rostra.common.beats import next_beat
 from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.identity import Identity
-from rostra.common.model.processes import AWAITS_TAG, DOWN_TAG, LOST_LOCAL, ROLES_TAG, ProcessState, RoleProcess, roles_tag
+from rostra.common.model.processes import AFTER_REBOOT, AWAITS_TAG, DOWN_TAG, LOST_LOCAL, ROLES_TAG, ProcessState, RoleProcess, roles_tag
 from rostra.common.model.troubles import KINDS, NO_SERVER, TROUBLE_TAG, Trouble, trouble_tag
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
@@ -52,7 +53,8 @@ log = logging.getLogger("rostra.agent")
 FILE: Final = "roles.json"
 HOSTS: Final = "hosts"
 BOOT: Final = "boot:"
-"""The prefix of the key with the boot ID. Version 0.10 would reject a text as a value."""
+REACHED_AT: Final = "at:"
+"""The prefixes of the keys with the boot ID and with gossip's address. Version 0.10 would reject a text as a value."""
 LOOK_S: Final = 1.0
 REPEAT_AFTER: Final = 2
 """An unchanged list is sent after this many reports, to show that gossip is alive."""
@@ -142,12 +144,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._stored = _read(folder / FILE) if folder is not None else {}
         self._must_store = asyncio.Event()
         self._may_have_forgotten_local = has_full_gateway and "local" in self._elsewhere and not self._stored
-        self._boot_key = next((key for key in self._stored if key.startswith(BOOT)), "")
-        """Empty unless local shares the data directory."""
+        self._local_key = next((key for key in self._stored if key.startswith((BOOT, REACHED_AT))), "")
+        """Where the last local process ran. Empty if that is unknown."""
         self._local_id = ""
-        """The process that ``_boot_key`` describes."""
-        first_looks = UNCHECKED_LOOKS if self._boot_key or "local" in own.roles else FIRST_REPORT_LOOKS
-        self._roster = Roster(own.describe(), self._expected_roles(), first_looks)
+        """The process that ``_local_key`` describes."""
+        described = own.describe()
+        self._address_key = f"{REACHED_AT}{described.advertise_address} {described.address}"
+        shares_directory = self._local_key.startswith(BOOT)
+        self._has_rebooted = shares_directory and self._local_key != BOOT + boot_id()
+        is_found = shares_directory or self._local_key == self._address_key or "local" in own.roles
+        self._roster = Roster(described, self._expected_roles(), UNCHECKED_LOOKS if is_found else FIRST_REPORT_LOOKS)
         with_port = [role for role in self._elsewhere if role == "consensus" or (role == "catalog" and admits)]
         hosts = self._stored.get(HOSTS)
         self._hosts = Hosts(identity, with_port, hosts if isinstance(hosts, dict) else {})
@@ -163,10 +169,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
     def _expected_roles(self) -> dict[str, bool]:
         """A new cluster has had no DNS and no gateway. That lets those of the former one follow it (``identity_rules.was_rebuilt``)."""
         roles = [role for role in self._elsewhere if not (self._awaits_cluster and role in WITHOUT_DOOR)]
-        expected = {role: self._stored.get(role) is True for role in roles if role in self._stored or role in SERVER_ROLES}
-        if "local" in expected and self._boot_key not in ("", BOOT + boot_id()):
-            expected["local"] = True
-        return expected
+        return {role: self._stored.get(role) is True for role in roles if role in self._stored or role in SERVER_ROLES}
 
     @property
     def _awaits_local(self) -> bool:
@@ -182,7 +185,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if lacking:
             tags[LAN][DOWN_TAG] = ",".join(lacking)
         if self._awaits_local:
-            tags[LAN][AWAITS_TAG] = "local"
+            tags[LAN][AWAITS_TAG] = AFTER_REBOOT if self._has_rebooted else "local"
         return tags
 
     def processes(self) -> Sequence[NodeProcess]:
@@ -414,13 +417,13 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             is_new = process.id in self._streams and process.id != self._local_id
             if is_new and "local" in process.roles and process.has_started and self._folder is not None:
                 self._local_id = process.id
-                self._boot_key = BOOT + boot_id() if await on_disk((self._folder / "local.sock").is_socket) else ""
+                self._local_key = BOOT + boot_id() if await on_disk((self._folder / "local.sock").is_socket) else self._address_key
 
     async def _store(self) -> bool:
         """Returns whether the file is up to date."""
         expected: _Stored = {**self._roster.to_expect}
-        if self._boot_key and "local" in expected:
-            expected[self._boot_key] = True
+        if self._local_key and "local" in expected:
+            expected[self._local_key] = True
         if self._hosts.by_role:
             expected[HOSTS] = dict(self._hosts.by_role)
         if self._folder is not None and expected != self._stored:

@@ -29,7 +29,7 @@ SILENT_LOOKS: Final = 10
 UNCHECKED_LOOKS: Final = 20
 """The node becomes critical if no local role has run for so long. A restart takes less."""
 FIRST_REPORT_LOOKS: Final = 60
-"""The same after gossip's start, if local has another data directory. It may have cached gossip's former address for 30 s."""
+"""The same after gossip's start at a new address, if local has another data directory. It may have cached the former one for 30 s."""
 SPARE_LOOKS: Final = 600
 """A process that is down is listed for so long if others have its roles."""
 

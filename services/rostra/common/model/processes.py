@@ -14,6 +14,8 @@ DOWN_TAG: Final = "down"
 """``down=catalog,local``, and ``consensus`` if that has a host of its own. A node that lacks none of them has no such tag."""
 AWAITS_TAG: Final = "awaits"
 """``awaits=local``: gossip has started, and the node's health checker has not reported yet. A critical node stays critical meanwhile."""
+AFTER_REBOOT: Final = "local,reboot"
+"""The value of ``AWAITS_TAG`` if the results of the node's checks are from before a reboot."""
 ROLES_TAG: Final = "roles"
 """``roles=rdww-r``: the first letter of the state of each of ``NODE_ROLES``, or ``-`` for a role that the node does not run. A server sets
 it only while it has lost consensus or its catalog, because its server port may then be unable to report the roles."""

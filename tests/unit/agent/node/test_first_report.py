@@ -17,7 +17,7 @@ from tests.support.virtual_time import in_virtual_time
 
 from .small_node import Tags, World, own
 
-AWAITS, DOWN = {"awaits": "local"}, {"down": "local"}
+AWAITS, REBOOTED, DOWN = {"awaits": "local"}, {"awaits": "local,reboot"}, {"down": "local"}
 
 
 @pytest.fixture
@@ -32,10 +32,11 @@ def directory(monkeypatch):
 
 
 @asynccontextmanager
-async def gossip(directory, **options):
+async def gossip(directory, address="10.0.0.1:8511", **options):
     async with AsyncExitStack() as stack:
-        world, tags = World(stack), Tags()
-        relay = Relay(own("gossip"), tags, directory, None, Identity("n1", "id", "dc1"), **options)
+        world, tags, process = World(stack), Tags(), own("gossip")
+        process._address = address
+        relay = Relay(process, tags, directory, None, Identity("n1", "id", "dc1"), **options)
         tags.tags = relay.first_tags["lan"]
         world.handlers.add(add_ProcessServiceServicer_to_server, relay)
         await world.run(relay)
@@ -51,24 +52,28 @@ async def first_run(directory, *roles):
 
 
 @pytest.mark.parametrize(
-    ("is_shared", "boot", "after_s", "announced"),
+    ("is_shared", "boot", "host", "after_s", "announced"),
     [
-        (False, "first", 45, AWAITS),
-        (False, "second", 45, AWAITS),
-        (False, "first", 65, DOWN),
-        (True, "first", 15, AWAITS),
-        (True, "first", 25, DOWN),
-        (True, "second", 0, DOWN),
+        (False, "first", 2, 45, AWAITS),
+        (False, "second", 2, 45, AWAITS),
+        (False, "first", 2, 65, DOWN),
+        (False, "first", 1, 15, AWAITS),
+        (False, "first", 1, 25, DOWN),
+        (True, "first", 2, 15, AWAITS),
+        (True, "first", 2, 25, DOWN),
+        (True, "second", 1, 0, REBOOTED),
+        (True, "second", 1, 15, REBOOTED),
+        (True, "second", 1, 25, DOWN),
     ],
 )
 @in_virtual_time
-async def test_the_checker_has_time_for_a_cached_name_but_none_after_a_reboot(directory, monkeypatch, is_shared, boot, after_s, announced):
+async def test_the_checker_has_more_time_only_for_a_cached_address(directory, monkeypatch, is_shared, boot, host, after_s, announced):
     monkeypatch.setattr("rostra.agent.node.relay.boot_id", lambda: "first")
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(directory / ("local.sock" if is_shared else "other.sock")))
     await first_run(directory, "local")
     monkeypatch.setattr("rostra.agent.node.relay.boot_id", lambda: boot)
-    async with gossip(directory) as (world, _, tags):
+    async with gossip(directory, f"10.0.0.{host}:8511") as (world, _, tags):
         await asyncio.sleep(after_s)
         assert tags.tags == announced
         await world.node(own("local"))

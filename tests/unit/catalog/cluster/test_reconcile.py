@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, ends_first, reconcile
 from rostra.common.model.catalog import Deregistration, HealthStatus, Registration
 from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.sessions import CreateSession, Session
 
 from ..helpers import ID_1, ID_2, Book, check, member, service
 
@@ -155,6 +156,23 @@ def test_a_gossip_that_awaits_its_local_role_neither_fails_nor_revives_the_node(
         book.ok(change.command)
         assert [each.status for each in change.command.checks] == [status]
         assert not decide(book, now)
+
+
+def test_a_reboot_fails_the_services_of_a_node_but_not_its_sessions() -> None:
+    book = settled_book(member("a"))
+    book.ok(CreateSession(Session(ID_2, "a", node_checks=("serfHealth",))))
+    for now, failing, sessions in (
+        (member("a", awaits="local,reboot"), ["_node_reboot"], 1),
+        (member("a"), [], 1),
+        (member("a", awaits="local,reboot"), ["_node_reboot"], 1),
+        (member("a", down="local"), ["_node_reboot", "serfHealth"], 0),
+        (member("a"), [], 0),
+    ):
+        for change in decide(book, now):
+            book.ok(change.command)
+        store = book.state.store
+        assert [each.check_id for each in store.checks if each.status is HealthStatus.CRITICAL] == failing
+        assert (len(store.sessions), decide(book, now)) == (sessions, [])
 
 
 def test_the_end_of_a_member_does_not_count_against_a_node_that_one_in_another_case_stands_for() -> None:
