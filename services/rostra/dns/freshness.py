@@ -26,6 +26,8 @@ class Freshness:
         self.epoch = 1
         self.turn = 0
         """Counts the calls of ``update``."""
+        self.now = clock()
+        """The time of the last one."""
         self._reader = reader
         self._clock = clock
         self._changes = -1
@@ -35,12 +37,17 @@ class Freshness:
     def configure(self, settings: DnsSettings) -> None:
         """Applies new settings."""
         self._settings = settings
+        self.end_epoch()
+
+    def end_epoch(self) -> None:
+        """Makes the cached responses read their views again after the next ``update``."""
         self._renew_at = 0.0
 
     def update(self) -> None:
         """Updates all fields. Call it before answering messages; the fields are then valid until the next await."""
         self.turn += 1
-        changes, now = self._reader.changes, self._clock()
+        changes = self._reader.changes
+        self.now = now = self._clock()
         if changes == self._changes and now < self._renew_at:
             return
         self._changes, self._renew_at = changes, now + EPOCH_S

@@ -25,6 +25,7 @@ from rostra.dns.core.core import Core, OtherDatacenter, Outcome, OutsideName, Re
 from rostra.dns.core.found_queries import NO_QUERIES, FoundQueries, FoundQuery, MissingQuery
 from rostra.dns.core.view_reader import GetView, MissingView
 from rostra.dns.core.wire import Rcode, Transport, parse_request
+from rostra.dns.first_lookups import FirstLookups
 from rostra.dns.freshness import Freshness
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.rate_limit import RateLimit
@@ -75,9 +76,12 @@ class Responder:
         responder_for: Callable[[str], Responder] | None = None,
         queries: QueryRunner | None = None,
         home: Responder | None = None,
+        first_lookups: FirstLookups | None = None,
     ) -> None:
         """``responder_for`` returns the responder of another datacenter, or raises ``NoPath``. Without ``queries``, names of prepared
-        queries do not exist. The responder of another datacenter gets that of the agent's own as ``home``."""
+        queries do not exist. The responder of another datacenter gets that of the agent's own as ``home``. Only a responder whose views
+        are preloaded has ``first_lookups``."""
+        self.first_lookups = first_lookups
         self._home = home
         self._shares: Shares = Shares() if home is None else home._shares
         self._queries = queries
@@ -152,7 +156,9 @@ class Responder:
     def _ask(self, waiting: _Waiting, missing: MissingView) -> bool:
         """Asks the server without a task, if the answer needs only the records of one name. Returns whether it has asked."""
         is_simple = len(missing.topics) == 1 and missing.render is None and self.freshness.answers_at_once
-        return is_simple and self._reader.ask(missing.topics[0], partial(self._told, waiting, missing))
+        return (
+            is_simple and not self._awaits_barrier(missing) and self._reader.ask(missing.topics[0], partial(self._told, waiting, missing))
+        )
 
     def _told(self, waiting: _Waiting, missing: MissingView, result: Reading | RostraError | None) -> None:
         """Answers from the records that a server has sent. An answer that needs more goes on in a task."""
@@ -272,10 +278,29 @@ class Responder:
         raise NotReady(_TOO_FAST)
 
     async def _fetch(self, missing: MissingView) -> Mapping[Topic, View]:
-        views = await self._read_within_share(missing.topics)
+        views = await self._peek_after_barrier(missing) or await self._read_within_share(missing.topics)
         if missing.render is not None:
             await render(views, missing.render)
         return dict(zip(missing.topics, views, strict=True))
+
+    def _awaits_barrier(self, missing: MissingView) -> bool:
+        """Whether this process has the views, so that only ``first_lookups`` has held them back."""
+        if self.first_lookups is None or missing.render is not None or not self.freshness.answers_at_once:
+            return False
+        return all(self._peek(topic) is not None for topic in missing.topics)
+
+    async def _peek_after_barrier(self, missing: MissingView) -> Sequence[View]:
+        """Returns no views unless all are preloaded."""
+        if self.first_lookups is None or not self._awaits_barrier(missing):
+            return ()
+        await self.first_lookups.wait()
+        self.freshness.update()
+        views = [view for topic in missing.topics if (view := self._peek(topic)) is not None]
+        if len(views) < len(missing.topics) or not self.freshness.answers_at_once:
+            return ()
+        for topic in missing.topics:
+            self.first_lookups.count(topic, self.freshness.now)
+        return views
 
     async def _read_within_share(self, topics: Sequence[Topic]) -> Sequence[View]:
         if self._home is None:
@@ -391,6 +416,17 @@ class Responder:
         return reading.views
 
     def _get_view(self, topic: Topic) -> View | None:
+        """Returns the view if it may answer without waiting."""
+        view, first = self._peek(topic), self.first_lookups
+        if view is None or first is None or first.is_popular(topic, self.freshness.now):
+            return view
+        if first.must_wait():
+            return None
+        first.count(topic, self.freshness.now)
+        self.freshness.end_epoch()  # or the cache would answer the next lookup
+        return view
+
+    def _peek(self, topic: Topic) -> View | None:
         try:
             if topic.kind is TopicKind.NODE:
                 return self._reader.peek_node(topic)
@@ -400,10 +436,12 @@ class Responder:
         return None if reading is None else reading.views[0]
 
     def _with(self, here: Mapping[Topic, View]) -> GetView:
-        """Returns a function that finds the views that were just read, and, if old views are allowed, all others too."""
+        """Returns a function that finds the views that were just read, and, if old views are allowed, all others too. A message that has
+        waited for the catalog needs no further barrier."""
         if not self.freshness.may_be_stale:
             return here.get
-        return lambda topic: here[topic] if topic in here else self._get_view(topic)
+        get_view = self._peek if here else self._get_view
+        return lambda topic: here[topic] if topic in here else get_view(topic)
 
 
 def _note(outcome: Outcome, transport: Transport, client: str) -> None:

@@ -19,6 +19,7 @@ from rostra.dns.core.view_reader import SERVERS
 from rostra.dns.distances import NodeDistances
 from rostra.dns.driver import Driver
 from rostra.dns.explainer import DatacenterReaders, Explainer, Readers
+from rostra.dns.first_lookups import FirstLookups
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
@@ -55,6 +56,7 @@ class DnsRole:
         queries: QueryRunner | None = None,
         ports: Ports = OWN_PORTS,
         knows_token: Callable[[], bool] = lambda: True,
+        first_lookups: FirstLookups | None = None,
     ) -> None:
         """``near`` has the distances for the setting ``nearest_first``. ``for_callers`` reads with the rights of the token that the present
         task acts for; None: all may see what the role sees. Without ``queries``, names of prepared queries do not exist.
@@ -67,7 +69,8 @@ class DnsRole:
         self._datacenters = datacenters
         self._settings = settings
         self._responders: dict[str, tuple[Reader, Responder]] = {}
-        self._responder = Responder(self._core(settings), reader, make_recursion(settings, self._source), self._responder_for, queries)
+        recursion = make_recursion(settings, self._source)
+        self._responder = Responder(self._core(settings), reader, recursion, self._responder_for, queries, first_lookups=first_lookups)
         self._driver = Driver(self._responder, ports)
         for_answers = self._readers = Readers(reader, datacenters)
         explainer = Explainer(self._responder, self._responder_for, for_answers, for_callers or for_answers)
@@ -164,6 +167,8 @@ class DnsRole:
         while True:
             await asyncio.sleep(_UNUSED_S)
             self._responder.remote_questions.clear()
+            if self._responder.first_lookups is not None:
+                self._responder.first_lookups.forget_idle(self._responder.freshness.now)
             if self._datacenters is not None:
                 self._responders = {name: found for name, found in self._responders.items() if self._datacenters.knows(name)}
             for responder in (self._responder, *(other for _, other in self._responders.values())):

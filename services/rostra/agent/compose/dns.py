@@ -25,6 +25,7 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.distances import NodeDistances
 from rostra.dns.explainer import Readers
+from rostra.dns.first_lookups import FirstLookups
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.role import DnsRole
 from rostra.errors import ConfigError
@@ -48,6 +49,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Servi
         queries=QueryRunner(views.queries, process.identity.name, token),
         ports=process.ports("dns"),
         knows_token=lambda: not has_acl or hub.callers.rights_now(token()) is not None,
+        first_lookups=FirstLookups(hub) if _preloads(process) else None,
     )
     process.reloader.register(lambda new: replace(settings, **asdict(new.dns)), prepare=role.prepare)
     handlers = Handlers()

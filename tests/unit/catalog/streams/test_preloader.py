@@ -1,12 +1,14 @@
 """A server's separate DNS resolves names that nobody has looked up, also without a catalog."""
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 
 import pytest
 
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.dns.first_lookups import FRESH_LOOKUPS, FirstLookups
+from rostra.dns.responder import MAX_ROUNDS
 from rostra.views import preloader
 from rostra.views.callers import DownPolicy
 from rostra.views.hub import Hub
@@ -39,6 +41,7 @@ async def preloading(*registrations, **settings):
     async with dns_client(**settings) as client:
         await client.write(*registrations)
         client.is_useful = True
+        client.responder.first_lookups = FirstLookups(client.hub)
         client.preloader = Preloader(client.hub, lambda: client.hub.callers.rights_now(SECRET), lambda: client.is_useful)
         task = client.agent.tasks.create_task(client.preloader.run())
         await next_round()
@@ -64,6 +67,83 @@ async def test_only_unknown_names_go_to_the_catalog():
         assert (await resolve(client, "db"), await client.node("host1"), client.requests()) == (["10.1.0.1"], "10.1.0.1", [])
         assert (await resolve(client, "missing"), await client.node("missing")) == (["NXDOMAIN"], "NXDOMAIN")
         assert client.requests() == ["SERVICE", "NODE"]
+
+
+@contextmanager
+def late_deltas(client, delay_s):
+    """Delays each message of the catalog."""
+    stream = client.hub._watch_driver._stream
+    receive = stream.receive
+
+    async def receive_late():
+        event = await receive()
+        await asyncio.sleep(delay_s)
+        return event
+
+    stream.receive, stream.reach = receive_late, lambda consistency: 0
+    yield
+    del stream.receive, stream.reach
+
+
+async def timed(lookup):
+    clock = asyncio.get_running_loop().time
+    began = clock()
+    return await lookup, clock() - began
+
+
+@ci
+@pytest.mark.parametrize("name", ["db.service", "host1.node"])
+@in_virtual_time
+async def test_a_name_follows_each_write_until_it_is_popular_and_again_after_idle_time(name):
+    async with preloading(instance("db")) as client:
+        for first in (10, 20):
+            await asyncio.sleep(HubLimits().idle_s)
+            with late_deltas(client, 0.05):
+                await client.write(instance("other", first))
+                fresh = []
+                for address in (f"10.2.0.{first + number}" for number in range(FRESH_LOOKUPS + 1)):
+                    await client.role.writes.write(Registration(Node("host1", address)))
+                    fresh.append(await client.ask(f"{name}.consul", "A") == address)
+                    await asyncio.sleep(0.5)
+            assert fresh == [True] * FRESH_LOOKUPS + [False]
+        client.responder.first_lookups.forget_idle(client.responder.freshness.now + HubLimits().idle_s)
+        assert not client.responder.first_lookups._lookups
+
+
+@ci
+@in_virtual_time
+async def test_a_cached_response_is_no_second_lookup(monkeypatch):
+    async with preloading(instance("db")) as client:
+        with monkeypatch.context() as patch:
+            patch.setattr(client.hub, "barrier_at_once", lambda *_: "as with a hint")
+            assert await timed(resolve(client, "db")) == (["10.1.0.1"], 0)
+        waits = []
+        monkeypatch.setattr(client.responder.first_lookups, "must_wait", lambda: waits.append(1))
+        await resolve(client, "db")
+        assert waits
+
+
+@ci
+@in_virtual_time
+async def test_a_hung_catalog_delays_one_lookup_and_a_lost_one_none():
+    async with preloading(*map(instance, "abc")) as client:
+        with late_deltas(client, 3):
+            await client.write(instance("other", 2))
+            assert await timed(resolve(client, "a")) == (["10.1.0.1"], pytest.approx(HubLimits().timeout_s))
+            assert await timed(resolve(client, "b")) == (["10.1.0.1"], 0)
+        await client.cut()
+        assert await timed(resolve(client, "c")) == (["10.1.0.1"], 0)
+
+
+@ci
+@in_virtual_time
+async def test_an_answer_from_many_new_names_needs_one_barrier():
+    hosts = range(1, MAX_ROUNDS + 5)
+    aliases = [Registration(Node(f"n{host}", "10.3.0.1"), service=Service("db", "db", address=f"host{host}.node.consul")) for host in hosts]
+    async with preloading(*(instance("other", host) for host in hosts), *aliases) as client:
+        with late_deltas(client, 0.05):
+            answer, elapsed_s = await timed(client.ask("db.service.consul", "SRV"))
+        assert (answer.count("node.consul"), elapsed_s < 0.2) == (len(hosts), True)
 
 
 @ci

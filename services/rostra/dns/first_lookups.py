@@ -1,0 +1,72 @@
+"""Makes the first lookups of a preloaded name reflect every acknowledged write (docs/design/dns.md#preloading).
+
+The response to a write can overtake its delta. Without preloading, these lookups would be queries to the catalog; here they need a barrier.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import Topic
+from rostra.errors import RostraError
+from rostra.views.barriers import Barrier
+from rostra.views.limits import DEFAULT_LIMITS
+from rostra.views.reader import BarrierReader
+from rostra.views.subscriptions.table import QUESTIONS
+
+FRESH_LOOKUPS: Final = QUESTIONS + 1
+"""As many as the catalog would answer: the one-time queries, and the subscription."""
+
+
+class _Lookups(Struct, gc=False):
+    count: int
+    last_at: float
+
+
+class FirstLookups:
+    """Counts the lookups of each name that has a view. A name is new again once it has been idle for as long as a view would last."""
+
+    def __init__(self, reader: BarrierReader) -> None:
+        self._reader = reader
+        self._lookups: dict[Topic, _Lookups] = {}
+        self._overdue: asyncio.Future[Barrier] | None = None
+        """The last barrier that was not reached in time. No lookup waits while it is pending."""
+
+    def is_popular(self, topic: Topic, now: float) -> bool:
+        """Whether the name has had its first lookups. If so, this one keeps it popular."""
+        lookups = self._lookups.get(topic)
+        if lookups is None or lookups.count < FRESH_LOOKUPS or now - lookups.last_at >= DEFAULT_LIMITS.idle_s:
+            return False
+        lookups.last_at = now
+        return True
+
+    def count(self, topic: Topic, now: float) -> None:
+        """Counts a lookup. Calls with the same ``now`` count once, because one answer may read a view several times."""
+        lookups = self._lookups.get(topic)
+        if lookups is None or now - lookups.last_at >= DEFAULT_LIMITS.idle_s:
+            self._lookups[topic] = _Lookups(1, now)
+        elif lookups.last_at != now:
+            lookups.count, lookups.last_at = lookups.count + 1, now
+
+    def forget_idle(self, now: float) -> None:
+        self._lookups = {topic: each for topic, each in self._lookups.items() if now - each.last_at < DEFAULT_LIMITS.idle_s}
+
+    def must_wait(self) -> bool:
+        """Whether the views may lack a write, and a catalog can be expected to deliver it."""
+        if self._reader.barrier_at_once(Consistency.DEFAULT, 1) is not None:
+            return False
+        return self._reader.contact.known_leader and (self._overdue is None or self._overdue.done())
+
+    async def wait(self) -> None:
+        """Returns when the views have all writes that were acknowledged before this call, or when the catalog has proved too slow."""
+        try:
+            barrier = self._reader.barrier(Consistency.DEFAULT)
+        except RostraError:
+            return
+        await asyncio.wait((barrier,), timeout=DEFAULT_LIMITS.timeout_s)
+        if not barrier.done():
+            self._overdue = barrier
