@@ -166,7 +166,7 @@ class FailoverDriver:
                     self.causes.note(address, NotServed(report.hindrance) if report.hindrance else NoLeader())
                 self.failover.answered(address, report)
                 if self._home is not None and upstream is self._home.upstream:
-                    self._home.has_answered = True
+                    self._home.has_answered, self._home.node = True, stream.server.name
                 self.wake()
                 await chosen.wait()
                 async with self._one_at_a_time:

@@ -16,6 +16,8 @@ class Home:
         self.upstream = upstream
         self.has_answered = False
         """Whether the configured catalog has ever accepted this process."""
+        self.node = ""
+        """The node of the configured catalog, once it has answered."""
         self.in_use = Connection(upstream)
         """The last catalog that the hub chose. Unlike the hub's connection, it lasts until there is another one."""
         self.on_move: Callable[[], None] = lambda: None

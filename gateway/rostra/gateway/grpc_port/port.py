@@ -128,7 +128,7 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
         targets["catalog"] = cast("aio.Channel", ServerChannel(backends.servers))
         ready |= {f"rostra.v1.{service}": backends.servers.is_known for service in SERVICES_OF["catalog"]}
     elif (home := backends.hub.home) is not None:
-        following = cast("aio.Channel", HomeChannel(home, backends.hub.use))
+        following = cast("aio.Channel", HomeChannel(home, backends.hub.use, backends.identity))
         targets["catalog"] = cast("aio.Channel", HeldChannel(following, "catalog", backends.servers.hold_s))
     if backends.hub.home is not None:
         for name in (CONSENSUS_SERVICE, *(f"rostra.v1.{service}" for service in SERVICES_OF["catalog"])):

@@ -33,7 +33,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.proto_keys import session_from_proto, session_to_proto
-from rostra.common.model.sessions import CreateSession, DestroySession, Session, has_ttl, with_bound_checks
+from rostra.common.model.sessions import ELECTION_TTL, CreateSession, DestroySession, Session, election_session, has_ttl, with_bound_checks
 from rostra.common.model.topics import SESSIONS_TOPIC, Topic, TopicKind
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
@@ -50,7 +50,6 @@ RENEW_S: Final = 2.0
 NEW_MEMBER_S: Final = 2.0
 """How long a new session waits for the leader to register the ``serfHealth`` of a member."""
 MAX_TTL_S: Final = 86_400.0
-ELECTION_TTL: Final = "15s"
 STOP_S: Final = 1.0
 """How long a stopping catalog waits until the locks of elections are given back."""
 
@@ -247,10 +246,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
 
     def _session_for(self, request: sessions_pb2.ElectRequest) -> Session:
         """The session of a candidate."""
-        if request.HasField("session"):
-            session = session_from_proto(request.session)
-        else:
-            session = Session("", "", f"election of {request.key.decode(errors='replace')}")
+        session = session_from_proto(request.session) if request.HasField("session") else election_session(request.key)
         self._check_ttl(session.ttl)
         return session if has_ttl(session) else replace(session, ttl=ELECTION_TTL)
 

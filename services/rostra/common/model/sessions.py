@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import enum
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.durations import parse_duration
+
+ELECTION_TTL: Final = "15s"
 
 
 class SessionBehavior(enum.Enum):
@@ -47,6 +50,11 @@ class DestroySession(Struct, frozen=True):
     """Ends a session. An unknown one is ignored."""
 
     id: str
+
+
+def election_session(key: bytes) -> Session:
+    """Returns the session of a candidate that has described none."""
+    return Session("", "", f"election of {key.decode(errors='replace')}")
 
 
 def with_bound_checks(session: Session) -> Session:

@@ -1,0 +1,105 @@
+"""gRPC sessions and elections at a server's separate gateway, while its catalog is down or stalls."""
+
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import grpc
+import pytest
+
+from rostra.v1.sessions_pb2 import CreateSessionRequest, ElectRequest, Session
+from rostra.v1.sessions_pb2_grpc import SessionServiceStub
+from tests.support.waiting import eventually
+
+from ..harness.defaults import SOON_S
+from ..harness.fleet import AGENTS, Fleet
+from ..operations.outage import open_stream
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
+
+SPLIT = "dc1-s1"
+TTL_S = 15
+
+
+@pytest.fixture(scope="module")
+def started(tmp_path_factory):
+    with Fleet(tmp_path_factory.mktemp("fleet"), AGENTS, block=130, apart=[SPLIT]).running() as fleet:
+        yield fleet
+
+
+@pytest.fixture
+def own(fleet):
+    own = fleet.nodes[SPLIT]
+    eventually(lambda: "uses" not in own.cli("status"), SOON_S, "the gateway uses its own catalog")
+    return own
+
+
+@pytest.fixture
+def sessions(own):
+    with grpc.insecure_channel(own.grpc_address) as channel:
+        yield SessionServiceStub(channel)
+
+
+@contextmanager
+def stalled(node, role):
+    node.running[role].send(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.running[role].send(signal.SIGCONT)
+
+
+def candidate(sessions, key):
+    return open_stream(sessions.Elect, ElectRequest(key=key, session=Session(ttl=f"{TTL_S}s")))
+
+
+def won(election):
+    return next(each.session for each in election if each.leads)
+
+
+def fall_back(own):
+    own.running["catalog"].kill()
+    eventually(lambda: own.api.put("/v1/kv/written").is_success, SOON_S, "the fallback")
+
+
+def test_a_session_belongs_to_the_server_of_the_gateway(own, sessions):
+    def created():
+        with open_stream(sessions.Elect, ElectRequest(key=b"owner")) as election:
+            ids = won(election), sessions.CreateSession(CreateSessionRequest(), timeout=SOON_S).id
+            records = [own.api.get(f"/v1/session/info/{each}").json()[0] for each in ids]
+        return [{key: value for key, value in each.items() if key != "ID" and not key.endswith("Index")} for each in records]
+
+    at_home = created()
+    own.api.ask("DELETE", "/v1/kv/owner").raise_for_status()
+    fall_back(own)
+    assert (created(), [each["Node"] for each in at_home]) == (at_home, [SPLIT] * 2)
+
+
+@pytest.mark.parametrize("role", ["catalog", "consensus"])
+def test_a_stall_shorter_than_the_ttl_ends_no_election(own, sessions, role):
+    with candidate(sessions, role.encode()) as election:
+        session = won(election)
+        with stalled(own, role):
+            time.sleep(TTL_S - 2)  # the fault
+        time.sleep(TTL_S)  # the absence of a later failure
+        assert not election.done()
+        assert own.api.get(f"/v1/kv/{role}").json()[0].get("Session") == session
+
+
+@pytest.mark.parametrize("where", ["home", "fallback"])
+def test_a_leader_learns_of_a_hung_catalog_while_it_still_has_its_session(fleet, own, sessions, where):
+    """An election that began during a fallback stays at the other server."""
+    others = [each for each in fleet.servers if each is not own]
+    if where == "fallback":
+        fall_back(own)
+        address = own.running["gateway"].output.rpartition("catalog found")[2]
+        others.sort(key=lambda each: each.server_address not in address.splitlines()[0])
+    with candidate(sessions, where.encode()) as election, ThreadPoolExecutor(1) as thread:
+        session = won(election)
+        if where == "fallback":
+            fleet.start()
+            eventually(lambda: "uses" not in own.cli("status"), SOON_S, "the return")
+        with stalled(own, "catalog") if where == "home" else stalled(others[0], "agent"):
+            assert thread.submit(next, election).exception(SOON_S).code() is grpc.StatusCode.UNAVAILABLE
+            assert others[1].api.get(f"/v1/session/info/{session}").json()
