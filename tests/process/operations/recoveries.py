@@ -6,10 +6,14 @@ import signal
 import time
 from pathlib import Path
 
+from rostra.agent.node.roster import UNCHECKED_LOOKS
+from tests.support.waiting import eventually
+
 from ..pages.journey_scene import FIVE
 from ..pages.machines import ip
 from . import steps
 from .containers import Container, Names, new_volume
+from .outage import FAILOVER_S
 
 CACHED_S = 30
 """As CoreDNS caches a name in Kubernetes."""
@@ -250,11 +254,15 @@ class Recoveries(steps.Procedures):
             own[role].remove(signal.SIGTERM)
         self._start(self.servers)
 
+    def _lock(self):
+        session = self.own.ask("session/create", "PUT").json()["ID"]
+        self.own.ask("kv/lock", "DELETE").raise_for_status()
+        self.own.write(f"kv/lock?acquire={session}")
+        return session
+
     def cached_gossip_name(self):
         """Gossip moves, and the gateway is the last to learn its address."""
-        own = self.own
-        session = own.ask("session/create", "PUT").json()["ID"]
-        own.write(f"kv/lock?acquire={session}")
+        own, session = self.own, self._lock()
         self.move("gossip")
         route = ("blackhole", own["gossip"].address)
         ip("-n", own["gateway"].name, "route", "add", *route)
@@ -262,6 +270,16 @@ class Recoveries(steps.Procedures):
         ip("-n", own["gateway"].name, "route", "del", *route)
         own.is_well()
         assert own.ask("kv/lock").json()[0].get("Session") == session
+
+    def restart_without_gateway(self):
+        """Gossip keeps its address, so the gateway gets no time for a cached name."""
+        own = self.own
+        self._stop([own])
+        for role in FIVE[:4]:
+            own.replace(role, address=own[role].address)
+        own.until(lambda: own.glance("own.service"), "DNS serves")
+        eventually(lambda: not own.glance("own.service"), UNCHECKED_LOOKS + FAILOVER_S, "the node fails")
+        own.replace("gateway")
 
     def critical_node_waits_for_checker(self):
         own, witness = self.own, self.servers[1]
@@ -307,11 +325,22 @@ class Recoveries(steps.Procedures):
         own.logs(successor, "listening")
         assert "waits for its return" not in successor.output
 
+    def switch_back(self):
+        """A blue-green deployment returns to its former gateway, which has waited for long."""
+        own, former = self.own, self._forget("gateway")
+        session = self._lock()
+        throughout(own, FORGOTTEN_S)
+        own.registered_at = None
+        own["gateway"].remove(signal.SIGTERM)
+        own.use(former)
+        own.is_well()
+        assert own.ask("kv/lock").json()[0].get("Session") == session
+
     def rollback(self, role):
         """The operator wants the old container, and follows its advice."""
         own, old = self.own, self._forget(role)
         throughout(own, FORGOTTEN_S)
-        own.registered_at = None
+        own.value = own.registered_at = None
         own[role].remove(signal.SIGTERM)
         own.logs(old, "to take over now, restart this process")
         old.stop(signal.SIGTERM)

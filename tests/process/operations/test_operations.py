@@ -48,9 +48,9 @@ FIXED = [
     "three: rebuild running, critical_node_waits_for_checker, refused_leave",
     "one: names_lead_to_copy, renamed_client",
     "one: restore leave, restore leave_without_consensus, healthy_leave, real_volume_returns",
-    "secure one: new_node_key, healthy_leave, forgotten gateway, restore",
-    "one: cached_gossip_name, slow_replacement gateway, forgotten gateway",
-    "one: forgotten consensus, rollback gateway",
+    "secure one: new_node_key, healthy_leave, forgotten consensus, restore",
+    "one: cached_gossip_name, restart_without_gateway, slow_replacement consensus, switch_back",
+    "one: forgotten consensus, rollback consensus",
     pytest.param("etcd: move gossip, double consensus, etcd_rollback", marks=pytest.mark.interop("etcd")),
 ]
 

@@ -19,9 +19,9 @@ WAIT_S: Final = 3.0
 STALE_NAME_S: Final = 15.0
 """A name may lead to the wrong process for this long, because hosts that restart together can swap their addresses."""
 FORGOTTEN_S: Final = 30.0
-"""A process with older data that has waited this long for its role is probably a forgotten predecessor. A rollback waits less."""
+"""A consensus with an older log that has waited this long for its role is probably a forgotten predecessor. A rollback waits less."""
 RESTART_S: Final = 60.0
-"""Such a process leaves the free role alone for this long, so that the process with the current data can restart."""
+"""Such a process leaves the free role alone for this long, so that the process with the current log can restart."""
 
 
 class NodeFacts(Struct, frozen=True):
@@ -137,14 +137,15 @@ def may_have_predecessor(last: NodeFacts | None, told: NodeFacts, *, was_refused
     return was_refused or (has_missed_gossip and is_new_in_old_cluster)
 
 
-def has_older_data(last: NodeFacts | None, running_ids: Collection[str]) -> bool:
-    """Whether the directory of a refused process is neither new nor a copy from one that runs. Version 0.10 stored no writer."""
-    return last is not None and last.writer_id not in ("", *running_ids)
+def has_older_log(last: NodeFacts | None, running_ids: Collection[str]) -> bool:
+    """Whether a refused process has a Raft log that is no copy from one that runs, and so may lack acknowledged writes. Version 0.10
+    stored no writer."""
+    return last is not None and last.has_log and last.writer_id not in ("", *running_ids)
 
 
-def may_take_free_role(refused_for_s: float, free_for_s: float, *, has_older_data: bool) -> bool:
+def may_take_free_role(refused_for_s: float, free_for_s: float, *, has_older_log: bool) -> bool:
     """``refused_for_s`` is how long another process had the sole role, and ``free_for_s`` how long none has had it since."""
-    may_be_forgotten = has_older_data and refused_for_s >= FORGOTTEN_S
+    may_be_forgotten = has_older_log and refused_for_s >= FORGOTTEN_S
     return not may_be_forgotten or free_for_s >= RESTART_S
 
 

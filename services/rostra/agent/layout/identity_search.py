@@ -103,8 +103,8 @@ class IdentitySearch:
         """Runs since another process first had the sole role."""
         self._free = Stopwatch()
         """Runs while no other process has it."""
-        self._has_older_data = False
-        """As ``has_older_data`` at the first refusal."""
+        self._has_older_log = False
+        """As ``has_older_log`` at the first refusal."""
         self._has_missed_gossip = False
 
     async def find(self, configured: Callable[[], Identity]) -> Found:
@@ -217,15 +217,15 @@ class IdentitySearch:
         except Conflict as error:
             if not self._was_refused:
                 log.warning("waiting for the predecessor to stop", extra={"reason": error})
-                if (listed := await self._list_processes()) is not None:
-                    self._has_older_data = rules.has_older_data(self._last, [each.id for each in listed.processes])
+                if not self._settings.etcd.is_on and (listed := await self._list_processes()) is not None:
+                    self._has_older_log = rules.has_older_log(self._last, [each.id for each in listed.processes])
             self._refused.start()
             self._free.reset()
             return False
         is_news = self._free.elapsed_s is None
         self._free.start()
         free_for_s = self._free.elapsed_s or 0
-        may_take = rules.may_take_free_role((self._refused.elapsed_s or 0) - free_for_s, free_for_s, has_older_data=self._has_older_data)
+        may_take = rules.may_take_free_role((self._refused.elapsed_s or 0) - free_for_s, free_for_s, has_older_log=self._has_older_log)
         if is_news and not may_take:
             about = {"seconds": rules.RESTART_S, "advice": "to take over now, restart this process"}
             log.warning("the other process has stopped: this one has older data, and waits for its return", extra=about)

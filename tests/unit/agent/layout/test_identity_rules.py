@@ -98,16 +98,17 @@ def test_a_cluster_that_ran_beside_the_own_one_is_no_rebuilt_one(new_for_s):
 @pytest.mark.parametrize(
     ("last", "refused_for_s", "free_for_s", "takes"),
     [
-        (replace(OWN, writer_id="ended"), 29, 0, True),
-        (replace(OWN, writer_id="ended"), 30, 59, False),
-        (replace(OWN, writer_id="ended"), 30, 60, True),
-        (replace(OWN, writer_id="running"), 999, 0, True),
-        (OWN, 999, 0, True),
+        (replace(OWN, has_log=True, writer_id="ended"), 29, 0, True),
+        (replace(OWN, has_log=True, writer_id="ended"), 30, 59, False),
+        (replace(OWN, has_log=True, writer_id="ended"), 30, 60, True),
+        (replace(OWN, has_log=True, writer_id="running"), 999, 0, True),
+        (replace(OWN, writer_id="ended"), 999, 0, True),
+        (replace(OWN, has_log=True), 999, 0, True),
         (None, 999, 0, True),
     ],
 )
-def test_a_forgotten_process_waits_for_the_restart_of_its_successor(last, refused_for_s, free_for_s, takes):
-    assert rules.may_take_free_role(refused_for_s, free_for_s, has_older_data=rules.has_older_data(last, ["running"])) is takes
+def test_a_forgotten_consensus_waits_for_the_restart_of_its_successor(last, refused_for_s, free_for_s, takes):
+    assert rules.may_take_free_role(refused_for_s, free_for_s, has_older_log=rules.has_older_log(last, ["running"])) is takes
 
 
 @pytest.mark.parametrize(

@@ -203,16 +203,16 @@ async def test_a_first_start_waits_for_no_predecessor(tmp_path):
     assert await ends(process.find())
 
 
-@pytest.mark.parametrize("has_older_data", [False, True])
+@pytest.mark.parametrize("role", ["local", "consensus"])
 @in_virtual_time
-async def test_a_process_waits_for_its_role_and_with_older_data_for_the_return_of_the_other(tmp_path, has_older_data):
-    process = Process(tmp_path, "local", stored=NodeFacts(NODE, writer_id="former") if has_older_data else None)
+async def test_a_process_waits_for_its_role_and_with_an_older_log_for_the_return_of_the_other(tmp_path, role):
+    process = Process(tmp_path, role, stored=NodeFacts(NODE, has_log=role == "consensus", writer_id="former"))
     process.peer.refused_ids = {"first", SUCCESSOR}
     search = process.find()
     assert not await ends(search, FORGOTTEN_S + 1)
     assert process.peer.role_requests < 2 * FORGOTTEN_S / ANSWER_S
     process.peer.refused_ids.clear()
-    assert await ends(search) is not has_older_data
+    assert await ends(search) is (role == "local")
     assert await ends(search, RESTART_S)
 
 
