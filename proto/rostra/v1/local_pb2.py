@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15rostra/v1/local.proto\x12\trostra.v1\"\x1e\n\x0bStoredToken\x12\x0f\n\x06secret\x18\xe8\x07 \x01(\tB-\n\trostra.v1B\nLocalProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15rostra/v1/local.proto\x12\trostra.v1\"5\n\x0bStoredToken\x12\x0f\n\x06secret\x18\xe8\x07 \x01(\t\x12\x15\n\x0cis_inherited\x18\xe9\x07 \x01(\x08\x42-\n\trostra.v1B\nLocalProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -23,5 +23,5 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\trostra.v1B\nLocalProtoP\001Z\022rostra/v1;rostrav1'
   _globals['_STOREDTOKEN']._serialized_start=36
-  _globals['_STOREDTOKEN']._serialized_end=66
+  _globals['_STOREDTOKEN']._serialized_end=89
 # @@protoc_insertion_point(module_scope)

@@ -18,23 +18,27 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class StoredToken(_message.Message):
-    """StoredToken stands behind a Service or a Check in the file of registrations, in the same record. Its field number is reserved in both, so
-    that a version without access control ignores it.
+    """StoredToken stands behind a Service or a Check in the file of registrations, in the same record. Its field numbers are reserved in both,
+    so that an older version ignores them.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
 
     SECRET_FIELD_NUMBER: _builtins.int
+    IS_INHERITED_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
     """Secret of the token that made the registration; empty: a token of the agent applies."""
+    is_inherited: _builtins.bool
+    """Whether the record is a check from a configuration file, which stayed when a registration replaced its service."""
     def __init__(
         self,
         *,
         secret: _builtins.str = ...,
+        is_inherited: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_inherited", b"is_inherited", "secret", b"secret"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

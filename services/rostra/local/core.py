@@ -71,6 +71,8 @@ class LocalState:
         self._has_awaited = False
         self._defined_services: set[str] = set()
         self._defined_checks: set[str] = set()
+        self._inherited: set[str] = set()
+        """The defined checks whose service a registration has replaced. They stay with it if its definition is removed."""
         self._origins: dict[str, Origin] = {}
         """The origin of each entry that a source other than the files defines, by key."""
         self._keys_of: dict[Origin, tuple[str, ...]] = {}
@@ -99,6 +101,7 @@ class LocalState:
         other._spellings = self._spellings.copy()
         other._defined_services = set(self._defined_services)
         other._defined_checks = set(self._defined_checks)
+        other._inherited = set(self._inherited)
         other._origins = dict(self._origins)
         other._keys_of = dict(self._keys_of)
         other._early_checks = dict(self._early_checks)
@@ -219,9 +222,9 @@ class LocalState:
         record = self._services.get(name) if kind == "service" else self._checks.get(name)
         if record is None:
             return self._early_checks.get(key)
-        if key in self._origins or name in (self._defined_services if kind == "service" else self._defined_checks):
-            return None
-        return Registered(record.registered, self._tokens.get(key, ""))
+        is_inherited = kind == "check" and name in self._inherited
+        is_defined = key in self._origins or name in (self._defined_services if kind == "service" else self._defined_checks)
+        return None if is_defined and not is_inherited else Registered(record.registered, self._tokens.get(key, ""), is_inherited)
 
     def ttl_left(self, check_id: str, now: float) -> float | None:
         """Returns the seconds until the last heartbeat of a TTL check expires."""
@@ -263,12 +266,15 @@ class LocalState:
             for check_id in self._of_service.get(service.id, ()):
                 if check_id not in kept:
                     self._drop_check(check_id)
+        was_defined = service.id in self._defined_services
         self._hold_service(service, token)
         for check_id in self._of_service.get(service.id, ()):  # also restarts the removal timers of separately registered checks
             if self._checks[check_id].critical_since is not None:
                 self._checks[check_id] = replace(self._checks[check_id], critical_since=now)
         for check in named:
             self._hold(check, now, token)
+        if was_defined:
+            self._inherit_checks(service.id)
         self._follow_aliases(now)
 
     def deregister_service(self, service_id: str, now: float) -> None:
@@ -555,6 +561,16 @@ class LocalState:
         self._hold(check, now, token)
         self._checks[check.check_id] = replace(self._checks[check.check_id], successes=MANY)
 
+    def _inherit_checks(self, service_id: str) -> None:
+        """Ties a registration to the checks that remain of its definition, so that it never outlives them. A script must not outlive its
+        file, so its service remains that of the file."""
+        remaining = self._defined_checks.intersection(self._of_service.get(service_id, ()))
+        if any(rules.is_script(self._checks[check_id].check) for check_id in remaining):
+            self._defined_services.add(service_id)
+        else:
+            self._inherited |= remaining
+            self._changes.update(map(node_check_key, remaining))
+
     def _define_files(self, definitions: Definitions, now: float) -> None:
         services = {service.id: (service, name_checks(service, checks)) for service, checks in definitions.services}
         checks = [replace(check, check_id=check.check_id or check.name) for check in definitions.checks]
@@ -562,7 +578,9 @@ class LocalState:
         for key in (*map(node_service_key, services), *map(node_check_key, check_ids)):
             for origin in filter(None, self._holders(key)):
                 self._define_origin(Definitions(), now, origin)
-        for check_id in self._defined_checks - check_ids:
+        staying = {check_id for check_id in self._inherited if self._checks[check_id].check.service_id not in services}
+        self._changes.update(map(node_check_key, self._inherited))
+        for check_id in self._defined_checks - check_ids - staying:
             if check_id in self._checks:
                 self._drop_check(check_id)
         for service_id in self._defined_services - services.keys():
@@ -575,7 +593,7 @@ class LocalState:
             self.register_check(check, now)
         for key, token in definitions.tokens.items():
             self._keep_token(key, token)
-        self._defined_services, self._defined_checks = set(services), check_ids
+        self._defined_services, self._defined_checks, self._inherited = set(services), check_ids, set()
         self._follow_aliases(now)
 
     def _keep_token(self, key: str, token: str) -> None:
@@ -629,6 +647,7 @@ class LocalState:
         siblings = tuple(each for each in self._of_service.pop(record.check.service_id) if each != check_id)
         if siblings:
             self._of_service[record.check.service_id] = siblings
+        self._inherited.discard(check_id)
         self._aliases.pop(check_id, None)
         self._timed.pop(check_id, None)
         self._first_outputs.pop(check_id, None)

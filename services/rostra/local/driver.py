@@ -139,7 +139,12 @@ class LocalDriver:
             needed = {check.service_id for check in definitions.checks}
             state.restore([service for service in services if service.id in needed], (), now)
             state.define(definitions, now)
-            checks = [entry for entry in entries if isinstance(entry, Check)]
+            defined = {service.id for service, _ in definitions.services}
+            checks = [
+                record.entry
+                for record in kept.values()
+                if isinstance(record.entry, Check) and not (record.is_inherited and record.entry.service_id in defined)
+            ]
             for check in checks:
                 if is_script(check) and not with_scripts:
                     log.warning("check is not restored: scripts are disabled on this agent", extra={"check": check.check_id})

@@ -29,6 +29,8 @@ class Registered(Struct, frozen=True):
 
     entry: Service | Check
     token: str = ""
+    is_inherited: bool = False
+    """The entry is a file's check of a service that a registration has replaced. It counts only while no file defines that service."""
 
     def __repr__(self) -> str:
         return f"Registered({self.entry!r})"

@@ -152,13 +152,13 @@ def _written(record: Registered) -> bytes:
     """The message of the entry and that of the token, one behind the other. Each is read from the whole, and ignores the other's fields."""
     entry = record.entry
     message = service_to_proto(entry) if isinstance(entry, Service) else check_to_proto(entry)
-    return message.SerializeToString() + local_pb2.StoredToken(secret=record.token).SerializeToString()
+    return message.SerializeToString() + local_pb2.StoredToken(secret=record.token, is_inherited=record.is_inherited).SerializeToString()
 
 
 def _read(key: bytes, value: bytes) -> Registered:
-    token = local_pb2.StoredToken.FromString(value).secret
+    stored = local_pb2.StoredToken.FromString(value)
     if key.startswith(b"service\0"):
-        return Registered(service_from_proto(catalog_pb2.Service.FromString(value)), token)
+        return Registered(service_from_proto(catalog_pb2.Service.FromString(value)), stored.secret)
     if key.startswith(b"check\0"):
-        return Registered(check_from_proto(catalog_pb2.Check.FromString(value)), token)
+        return Registered(check_from_proto(catalog_pb2.Check.FromString(value)), stored.secret, stored.is_inherited)
     raise ValueError(f"there is a record of an unknown kind: {key!r}")

@@ -87,6 +87,21 @@ def test_a_reload_takes_over_the_files(start_dev: Start, tmp_path: Path, reload:
     eventually(lambda: services(node) == {"web": 2, "new": 0, "api": 0}, 5.0, "the files have the last word, changed or not")
 
 
+@pytest.mark.parametrize("reloads", [True, False])
+def test_removing_a_file_leaves_no_instance_without_its_failing_check(start_durable: Start, tmp_path: Path, reloads: bool) -> None:
+    (directory := tmp_path / "conf").mkdir()
+    (file := directory / "web.json").write_text(json.dumps({"service": {"name": "web", "check": {"ttl": "1h"}}}))
+    node = start_durable(f"-config-dir={directory}")
+    node.api.put("/v1/agent/service/register", {"Name": "web", "Tags": ["new"]}).raise_for_status()
+    file.unlink()
+    if reloads:
+        node.cli("reload")
+    else:
+        node.kill()
+        node.start()
+    assert node.api.get("/v1/health/service/web?passing").json() == []
+
+
 def test_files_that_are_wrong_change_nothing(start_dev: Start, tmp_path: Path) -> None:
     file = tmp_path / "services.hcl"
     file.write_text('service { name = "web" }')

@@ -133,7 +133,29 @@ async def test_a_registration_outlives_the_file_that_had_its_id(tmp_path: Path, 
         if reloads:
             await life.driver.change(lambda state, now: state.define(Definitions(), now))
     async with living(tmp_path) as life:
-        assert (life.driver.state.services(), list(life.statuses)) == ({"web": WEB}, ["disk", "w"])
+        assert (life.driver.state.services(), list(life.statuses)) == ({"web": WEB}, ["disk", "only in the file", "w"])
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("reloads", [True, False])
+@pytest.mark.parametrize(
+    ("checks", "replaces", "later", "left"),
+    [
+        ([ttl("failing")], False, Definitions(), ({"web"}, ["failing"])),
+        ([ttl("failing")], True, Definitions(), ({"web"}, [])),
+        ([ttl("failing"), ttl("deleted")], False, Definitions([(WEB, [ttl("failing")])]), ({"web"}, ["failing"])),
+        ([ttl("failing"), script("script")], False, Definitions(), (set(), [])),
+    ],
+)
+async def test_a_registration_has_the_checks_of_its_definition_until_that_is_edited(tmp_path, reloads, checks, replaces, later, left):
+    async with living(tmp_path, definitions=Definitions([(WEB, checks)])) as life:
+        for _ in range(2):
+            await life.driver.change(lambda state, now: state.register_service(WEB, replace_checks=replaces, now=now))
+        if reloads:
+            await life.driver.change(lambda state, now: state.define(later, now))
+            assert (set(life.driver.state.services()), list(life.statuses)) == left
+    async with living(tmp_path, definitions=later) as life:
+        assert (set(life.driver.state.services()), list(life.statuses)) == left
 
 
 async def test_the_agent_restarts_with_a_check_in_a_file_for_a_registered_service(tmp_path: Path) -> None:
