@@ -63,7 +63,17 @@ def fall_back(own):
     eventually(lambda: own.api.put("/v1/kv/written").is_success, SOON_S, "the fallback")
 
 
-def test_a_session_belongs_to_the_server_of_the_gateway(own, sessions):
+def test_a_session_that_is_created_while_the_catalog_restarts_belongs_to_its_server(own, sessions):
+    before = len(own.running["gateway"].output)
+    own.running["catalog"].kill()
+    eventually(lambda: "catalog lost" in own.running["gateway"].output[before:], SOON_S, "the gateway misses its catalog")
+    created = sessions.CreateSession.future(CreateSessionRequest(), timeout=SOON_S)
+    time.sleep(2)  # the fault
+    own.start_one("catalog")
+    assert own.api.get(f"/v1/session/info/{created.result().id}").json()[0]["Node"] == SPLIT
+
+
+def test_a_fallback_changes_no_field_of_a_session(own, sessions):
     def created():
         with open_stream(sessions.Elect, ElectRequest(key=b"owner")) as election:
             ids = won(election), sessions.CreateSession(CreateSessionRequest(), timeout=SOON_S).id

@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.process, pytest.mark.ci]
 SERVICES = 300
 
 
-def test_the_first_lookups_of_a_name_reflect_the_write_before_them(start_six):
+@pytest.mark.parametrize("names", [["s99.service", "s98.service", "s0.service"], ["host.node"]], ids=["services", "node"])
+def test_the_first_lookups_of_a_name_reflect_the_write_before_them(start_six, names):
     """A change of a node with many services takes long to arrive. DNS is also paused, so that it finds the query and the change at once."""
     node = start_six()
     node.api.register("host", "10.0.0.1")
@@ -24,7 +25,6 @@ def test_the_first_lookups_of_a_name_reflect_the_write_before_them(start_six):
     for first in range(0, SERVICES, 60):
         node.api.put("/v1/txn", operations[first : first + 60]).raise_for_status()
     eventually(lambda: f"preloaded_services = {SERVICES + 1}" in node.cli("info"), SOON_S, "the preloading")
-    names = [f"s{SERVICES - 1 - number}.service" for number in range(3)] + ["host.node"]
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         client.settimeout(SOON_S)
         for number, name in enumerate(name for name in names for _ in range(3)):
