@@ -20,6 +20,8 @@ from rostra.views.subscriptions.table import QUESTIONS
 
 FRESH_LOOKUPS: Final = QUESTIONS + 1
 """As many as the catalog would answer: the one-time queries, and the subscription."""
+MAX_NAMES: Final = 65_536
+"""Further names stay new. A node list that is not preloaded also answers for names that do not exist."""
 
 
 class _Lookups(Struct, gc=False):
@@ -47,6 +49,8 @@ class FirstLookups:
     def count(self, topic: Topic, now: float) -> None:
         """Counts a lookup. Calls with the same ``now`` count once, because one answer may read a view several times."""
         lookups = self._lookups.get(topic)
+        if lookups is None and len(self._lookups) >= MAX_NAMES:
+            return
         if lookups is None or now - lookups.last_at >= DEFAULT_LIMITS.idle_s:
             self._lookups[topic] = _Lookups(1, now)
         elif lookups.last_at != now:
