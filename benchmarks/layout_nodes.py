@@ -73,6 +73,5 @@ def running_node(program: Program, layout: str, directory: Path, network: str) -
 
 def _create_volume(path: Path) -> None:
     path.mkdir(parents=True)
-    if path.name != "dns":
-        (shared := path.parent / "hints").mkdir(exist_ok=True)
-        (path / "hints").symlink_to(shared)
+    (shared := path.parent / "hints").mkdir(exist_ok=True)
+    (path / "hints").symlink_to(shared)

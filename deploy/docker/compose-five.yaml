@@ -39,7 +39,7 @@ services:
   dns:
     <<: *service
     command: dns
-    volumes: ["dns:/var/lib/rostra"]
+    volumes: ["dns:/var/lib/rostra", "hints:/var/lib/rostra/hints"]
     ports: ["127.0.0.1:8600:8600", "127.0.0.1:8600:8600/udp"]
   gateway:
     <<: *service

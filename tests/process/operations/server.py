@@ -47,7 +47,7 @@ class Server:
         return f"{self['gateway'].address}:8500"
 
     def create(self, role, volume=None, settings=(), **options):
-        settings = self.settings | dict(settings) | {"HINTS": str(self.hints) * (role != "dns")}
+        settings = self.settings | dict(settings) | {"HINTS": str(self.hints)}
         return Container(self.engine, self.names, role, settings, volume, self.hostname * (role == "gossip"), **options)
 
     def use(self, container):
