@@ -255,9 +255,9 @@ class Recoveries(steps.Procedures):
         self._start(self.servers)
 
     def _lock(self):
+        """Returns a new session, which holds the key of that name."""
         session = self.own.ask("session/create", "PUT").json()["ID"]
-        self.own.ask("kv/lock", "DELETE").raise_for_status()
-        self.own.write(f"kv/lock?acquire={session}")
+        assert self.own.ask(f"kv/{session}?acquire={session}", "PUT").json() is True
         return session
 
     def cached_gossip_name(self):
@@ -269,7 +269,7 @@ class Recoveries(steps.Procedures):
         throughout(own, CACHED_S)
         ip("-n", own["gateway"].name, "route", "del", *route)
         own.is_well()
-        assert own.ask("kv/lock").json()[0].get("Session") == session
+        assert own.ask(f"kv/{session}").json()[0].get("Session") == session
 
     def restart_without_gateway(self):
         """Gossip keeps its address, so the gateway gets no time for a cached name."""
@@ -334,7 +334,7 @@ class Recoveries(steps.Procedures):
         own["gateway"].remove(signal.SIGTERM)
         own.use(former)
         own.is_well()
-        assert own.ask("kv/lock").json()[0].get("Session") == session
+        assert own.ask(f"kv/{session}").json()[0].get("Session") == session
 
     def rollback(self, role):
         """The operator wants the old container, and follows its advice."""
