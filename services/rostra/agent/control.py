@@ -16,7 +16,7 @@ from grpc import aio
 from rostra.agent.config.effective import described
 from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.context import ProcessContext
-from rostra.agent.departure import Consensus, NoQuorum, RemovalRefused, hand_over, leave_raft, pass_on_vote
+from rostra.agent.departure import Consensus, RemovalRefused, hand_over, leave_raft, pass_on_vote
 from rostra.agent.host import host_facts
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import LAST_ANSWER_S
@@ -113,7 +113,7 @@ class Control:
     async def leave(self, *, is_for_all: bool = True) -> None:
         """Leaves the cluster; further calls wait for the first. The process stops shortly after the callers have their answer. With
         ``is_for_all``, the node's other processes stop too, and the node stays out until it is told to join. A signal stops only its
-        own process, and does so even if a leader refuses to remove the server. With ``is_for_all``, that raises ``RemovalRefused``."""
+        own process, and does so even if Raft refuses to remove the server. With ``is_for_all``, that raises ``RemovalRefused``."""
         if self._leaving is None:
             self._leaving = asyncio.create_task(self._leave(is_for_all), name="leave")
         try:
@@ -184,7 +184,7 @@ class Control:
         try:
             return await leave_raft(consensus, self.identity.id)
         except RostraError as error:
-            if is_for_all and isinstance(error, RemovalRefused) and not isinstance(error, NoQuorum):
+            if is_for_all and isinstance(error, RemovalRefused):
                 log.warning("the leave has failed: this server keeps serving", extra={"reason": error})
                 raise RemovalRefused(f"Raft has not removed this server: {error}. {STOP_ANYWAY}") from None
             log.warning("not removed from the raft configuration; the other servers will remove this server", extra={"reason": error})

@@ -41,17 +41,13 @@ class RemovalRefused(Conflict):
     """Raft has kept a server as a voter, so its stop could end the quorum. The text is the last reason."""
 
 
-class NoQuorum(RemovalRefused):
-    """The server has had no leader during all attempts, so its stop ends no quorum."""
-
-
 async def leave_raft(consensus: Consensus, node_id: str) -> bool:
     """Removes this server from the Raft configuration, unless it is the only voter. Returns whether it is still a member.
 
     Raises ``RemovalRefused`` if it still votes after ``HANDOVER_S``, and another ``RostraError`` if its consensus does not respond."""
     if not (await consensus.get_status()).cluster_id:
         return False
-    own, reason, has_seen_leader = None, NO_LEADER, False
+    own, reason = None, NO_LEADER
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(HANDOVER_S):
             while True:
@@ -63,24 +59,19 @@ async def leave_raft(consensus: Consensus, node_id: str) -> bool:
                     if [member for member in members if member.voter] == [own]:
                         log.info("the only voter stays in the raft configuration and continues after a restart")
                         return True
-                    leadership = (await consensus.get_status()).leadership
-                    has_seen_leader |= bool(leadership.leader)
-                    await _remove(consensus, own, is_leader=leadership.is_leader)
+                    await _remove(consensus, own)
                     return False
                 except NotFound:
                     return False
                 except (Unavailable, Conflict, Timeout) as error:  # the new leader may be slow or may have failed
                     reason = NO_LEADER if isinstance(error, NotLeader) else str(error)
-                    has_seen_leader |= isinstance(error, Conflict)
                     log.debug("not removed yet", extra={"reason": error})
                 await asyncio.sleep(RETRY_S)
-    if own is None or not own.voter:
-        raise Unavailable(reason)
-    raise RemovalRefused(reason) if has_seen_leader else NoQuorum(reason)
+    raise RemovalRefused(reason) if own is not None and own.voter else Unavailable(reason)
 
 
-async def _remove(consensus: Consensus, own: RaftMember, *, is_leader: bool) -> None:
-    if is_leader:
+async def _remove(consensus: Consensus, own: RaftMember) -> None:
+    if (await consensus.get_status()).leadership.is_leader:
         log.info("handing over leadership")
         leader = await consensus.transfer_leadership()
         log.info("leadership handed over", extra={"leader": leader})

@@ -169,17 +169,3 @@ def test_a_server_without_consensus_does_not_delay_the_replacement_of_another(si
     first.cli("force-leave", "s3")
     site.agent("s4", *joining)
     eventually(lambda: first.voters() == {"s1", "s2", "s4"}, SOON_S, "the replacement votes")
-
-
-def test_a_server_without_a_leader_stops_and_the_cluster_returns_with_its_data(site):
-    last, *others = servers = three_servers(site)
-    last.api.put("/v1/kv/kept", 1).raise_for_status()
-    for server in others:
-        server.kill()
-    eventually(lambda: last.api.get("/v1/status/leader").json() == "", SOON_S, "the loss of the leader")
-    leave(last)
-    for server in servers:
-        server.start(roles=AGENT).responds()
-    last.cli("join", others[0].lan)
-    until_whole(servers)
-    assert last.api.get("/v1/kv/kept?raw").text == "1"

@@ -66,12 +66,12 @@ class SlowToTakeOver(Servers):
 
 
 class Refusing(Servers):
-    def __init__(self, *members, refusal=None, cluster="cluster", leader="n2"):
+    def __init__(self, *members, refusal=None, cluster="cluster"):
         super().__init__(*members, leads=False)
-        self.refusal, self.cluster, self.leader = refusal, cluster, leader
+        self.refusal, self.cluster = refusal, cluster
 
     async def get_status(self, timeout_s=1.0):
-        return ConsensusStatus(self.cluster, "id-1", "store-1", "follower", Leadership(leader=self.leader))
+        return ConsensusStatus(self.cluster, "id-1", "store-1", "follower", Leadership(is_leader=False))
 
     async def remove(self, member, *, only_at_index=0, timeout_s=1.0):
         if self.refusal is not None:
@@ -141,15 +141,6 @@ async def test_a_refused_leave_fails_changes_nothing_and_can_be_repeated(refusal
     await ended.wait()
 
 
-@pytest.mark.parametrize(("before", "after"), [("n2", ""), ("", "n2")])
-@in_virtual_time
-async def test_an_election_during_a_refused_leave_does_not_stop_the_server(before, after):
-    control, _, _ = control_of(servers := Refusing(OWN, OTHER, refusal=NoLeader(), leader=before))
-    asyncio.get_running_loop().call_later(7, setattr, servers, "leader", after)
-    with pytest.raises(RemovalRefused, match="keeps serving"):
-        await control.leave()
-
-
 @in_virtual_time
 async def test_a_signal_during_a_refused_leave_stops_the_server():
     control, gossip, ended = control_of(Refusing(OWN, OTHER, refusal=NoLeader()))
@@ -163,7 +154,6 @@ async def test_a_signal_during_a_refused_leave_stops_the_server():
     [
         (Refusing(OWN), True),
         (Refusing(OWN, OTHER), False),
-        (Refusing(OWN, OTHER, refusal=NoLeader(), leader=""), True),
         (Refusing(OTHER), False),
         (Refusing(cluster=""), False),
         (Refusing(replace(OWN, voter=False), OTHER, refusal=NoLeader()), False),
