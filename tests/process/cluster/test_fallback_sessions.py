@@ -2,8 +2,11 @@
 
 import signal
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -15,6 +18,7 @@ from tests.support.waiting import eventually
 from ..harness.defaults import SOON_S
 from ..harness.fleet import AGENTS, Fleet
 from ..operations.outage import open_stream
+from .acl_cluster import ACL, MANAGEMENT, put
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -22,9 +26,11 @@ SPLIT = "dc1-s1"
 TTL_S = 15
 
 
-@pytest.fixture(scope="module")
-def started(tmp_path_factory):
-    with Fleet(tmp_path_factory.mktemp("fleet"), AGENTS, block=130, apart=[SPLIT]).running() as fleet:
+@pytest.fixture(scope="module", params=["open", "ACLs"])
+def started(request, tmp_path_factory):
+    """With ACLs, the gateway forwards calls through another kind of channel."""
+    options = {"flags": [ACL], "token": MANAGEMENT} if request.param == "ACLs" else {}
+    with Fleet(tmp_path_factory.mktemp("fleet"), AGENTS, block=130, apart=[SPLIT], **options).running() as fleet:
         yield fleet
 
 
@@ -37,8 +43,15 @@ def own(fleet):
 
 @pytest.fixture
 def sessions(own):
+    """The calls have a token that may create sessions only on this server."""
+    metadata = []
+    if own.api.token:
+        rules = f'session "{SPLIT}" {{ policy = "write" }} key_prefix "" {{ policy = "write" }}'
+        policy = put(own, "/v1/acl/policy", {"Name": uuid.uuid4().hex, "Rules": rules})
+        metadata = [("x-consul-token", put(own, "/v1/acl/token", {"Policies": [{"ID": policy["ID"]}]})["SecretID"])]
     with grpc.insecure_channel(own.grpc_address) as channel:
-        yield SessionServiceStub(channel)
+        stub = SessionServiceStub(channel)
+        yield SimpleNamespace(create=partial(stub.CreateSession.future, metadata=metadata), elect=partial(stub.Elect, metadata=metadata))
 
 
 @contextmanager
@@ -51,7 +64,7 @@ def stalled(node, role):
 
 
 def candidate(sessions, key):
-    return open_stream(sessions.Elect, ElectRequest(key=key, session=Session(ttl=f"{TTL_S}s")))
+    return open_stream(sessions.elect, ElectRequest(key=key, session=Session(ttl=f"{TTL_S}s")))
 
 
 def won(election):
@@ -67,7 +80,7 @@ def test_a_session_that_is_created_while_the_catalog_restarts_belongs_to_its_ser
     before = len(own.running["gateway"].output)
     own.running["catalog"].kill()
     eventually(lambda: "catalog lost" in own.running["gateway"].output[before:], SOON_S, "the gateway misses its catalog")
-    created = sessions.CreateSession.future(CreateSessionRequest(), timeout=SOON_S)
+    created = sessions.create(CreateSessionRequest(), timeout=SOON_S)
     time.sleep(2)  # the fault
     own.start_one("catalog")
     assert own.api.get(f"/v1/session/info/{created.result().id}").json()[0]["Node"] == SPLIT
@@ -75,8 +88,8 @@ def test_a_session_that_is_created_while_the_catalog_restarts_belongs_to_its_ser
 
 def test_a_fallback_changes_no_field_of_a_session(own, sessions):
     def created():
-        with open_stream(sessions.Elect, ElectRequest(key=b"owner")) as election:
-            ids = won(election), sessions.CreateSession(CreateSessionRequest(), timeout=SOON_S).id
+        with open_stream(sessions.elect, ElectRequest(key=b"owner")) as election:
+            ids = won(election), sessions.create(CreateSessionRequest(), timeout=SOON_S).result().id
             records = [own.api.get(f"/v1/session/info/{each}").json()[0] for each in ids]
         return [{key: value for key, value in each.items() if key != "ID" and not key.endswith("Index")} for each in records]
 
@@ -112,4 +125,12 @@ def test_a_leader_learns_of_a_hung_catalog_while_it_still_has_its_session(fleet,
             eventually(lambda: "uses" not in own.cli("status"), SOON_S, "the return")
         with stalled(own, "catalog") if where == "home" else stalled(others[0], "agent"):
             assert thread.submit(next, election).exception(SOON_S).code() is grpc.StatusCode.UNAVAILABLE
-            assert others[1].api.get(f"/v1/session/info/{session}").json()
+            assert eventually(lambda: others[1].api.get(f"/v1/session/info/{session}").raise_for_status(), SOON_S, "a read").json()
+
+
+def test_a_leader_learns_from_another_server_that_its_key_was_deleted(own, sessions):
+    with open_stream(sessions.elect, ElectRequest(key=b"deleted", session=Session(ttl="1h"))) as election, ThreadPoolExecutor(1) as thread:
+        won(election)
+        with stalled(own, "catalog"):
+            eventually(lambda: own.api.ask("DELETE", "/v1/kv/deleted", within_s=SOON_S).is_success, SOON_S, "the deletion")
+            assert "fell silent" in thread.submit(next, election).exception(SOON_S).details(), "before gRPC closes the connection"

@@ -3,87 +3,118 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, suppress
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 from grpc import aio
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.catalog import SERF_HEALTH
+from rostra.common.model.identity import Identity
 from rostra.common.model.proto_keys import session_to_proto
-from rostra.common.model.sessions import ELECTION_TTL, election_session
-from rostra.v1.common_pb2 import RequestHeader
-from rostra.v1.sessions_pb2 import CreateSessionRequest, ElectRequest, RenewSessionRequest, RenewSessionResponse
+from rostra.common.model.sessions import election_session
+from rostra.gateway.grpc_port.election_watchdog import ElectionWatchdog
+from rostra.gateway.grpc_port.home_channel import follow
+from rostra.v1.sessions_pb2 import CreateSessionRequest, ElectRequest, ElectResponse
+from rostra.views.connection import Connection
+from rostra.views.failover import Reason
 from rostra.views.home import Home
-from rostra.views.upstreams import Upstream
 
 CREATE_SESSION: Final = "/rostra.v1.SessionService/CreateSession"
 ELECT: Final = "/rostra.v1.SessionService/Elect"
-RENEW_SESSION: Final = "/rostra.v1.SessionService/RenewSession"
-PROBES: Final = 3
-"""In each TTL."""
-LONGEST_SILENCE: Final = 1.5
-"""In TTLs since the last probe. That allows for the pause between two probes, a stall of one TTL, and the catalog's recovery."""
-SAFE_SHARE: Final = 0.9
-"""Of the time until the session expires. The rest is for notifying the client."""
-POLL_S: Final = 0.25
+
+Admit = Callable[[], AbstractAsyncContextManager[object]]
+"""Returns a context within which one stream may use the catalog of the views."""
 
 
-def with_node(data: bytes, request_type: type[CreateSessionRequest | ElectRequest], node: str, datacenter: str) -> bytes:
-    """Returns the request as the catalog of ``node`` would complete it: a session without a node belongs to that server."""
-    try:
-        request = request_type.FromString(data)
-    except DecodeError:  # the catalog reports it
-        return data
-    if request.session.node or request.header.datacenter.lower() not in ("", datacenter.lower()):
-        return data
-    if isinstance(request, ElectRequest) and not request.HasField("session"):
-        request.session.CopyFrom(session_to_proto(election_session(request.key)))
-    request.session.node = node
-    if SERF_HEALTH not in request.session.node_checks:
-        request.session.node_checks.insert(0, SERF_HEALTH)
-    return request.SerializeToString()
+class HomeSessions:
+    """Wraps the channel to the catalog, for ``forward``. It changes only the two methods that depend on the server that receives them."""
 
-
-class ElectionWatchdog:
-    """Notices that the catalog of an election hangs, and so cannot report the loss of the leadership itself.
-
-    Its probes are renewals, because their response says when the session would expire."""
-
-    def __init__(self, home: Home, upstream: Upstream, first: ElectRequest) -> None:
+    def __init__(self, channel: aio.Channel, admit: Admit, home: Home, identity: Identity) -> None:
+        self._channel = channel
+        self._admit = admit
         self._home = home
-        self._upstream = upstream
-        self._header = RequestHeader(datacenter=first.header.datacenter)
-        self._ttl_s = _ttl_s(first)
-        self._safe_until = asyncio.get_running_loop().time() + SAFE_SHARE * self._ttl_s
+        self._identity = identity
 
-    async def wait_for_loss(self, session_id: str) -> None:
-        """Returns shortly before the session can expire, once the views use another server. Without one, nobody else can win."""
-        clock = asyncio.get_running_loop().time
-        renewing = asyncio.create_task(self._keep_renewing(session_id), name="election: probes")
+    def unary_unary(self, path: str) -> Any:
+        call: Any = self._channel.unary_unary(path)
+        if path == CREATE_SESSION:
+            return lambda request, **options: call(self._with_node(request, CreateSessionRequest), **options)
+        return call
+
+    def unary_stream(self, path: str) -> Any:
+        return self._channel.unary_stream(path)
+
+    def stream_stream(self, path: str) -> Any:
+        if path == ELECT:
+            return lambda: _Election(self._home, self._admit, lambda request: self._with_node(request, ElectRequest))
+        return self._channel.stream_stream(path)
+
+    def _with_node(self, data: bytes, request_type: type[CreateSessionRequest | ElectRequest]) -> bytes:
+        """Returns the request as the configured catalog would complete it: a session without a node belongs to its server."""
         try:
-            while clock() < self._safe_until or self._home.in_use.upstream.address == self._upstream.address:  # noqa: ASYNC110
-                await asyncio.sleep(max(POLL_S, self._safe_until - clock()))
-        finally:
-            renewing.cancel()
-
-    async def _keep_renewing(self, session_id: str) -> None:
-        clock = asyncio.get_running_loop().time
-        renew: Any = self._upstream.channel.unary_unary(RENEW_SESSION)
-        request = RenewSessionRequest(header=self._header, id=session_id).SerializeToString()
-        while True:
-            asked_at, pause_s = clock(), min(POLL_S, self._ttl_s / PROBES)
-            with suppress(aio.AioRpcError):
-                response = RenewSessionResponse.FromString(await renew(request, timeout=LONGEST_SILENCE * self._ttl_s))
-                ends_in_s = response.ends_in_ms / 1000 or self._ttl_s
-                self._safe_until = asked_at + min(SAFE_SHARE * ends_in_s, LONGEST_SILENCE * self._ttl_s)
-                pause_s = self._ttl_s / PROBES
-            await asyncio.sleep(asked_at + pause_s - clock())
+            request = request_type.FromString(data)
+        except DecodeError:  # the catalog reports it
+            return data
+        if request.session.node or request.header.datacenter.lower() not in ("", self._identity.datacenter.lower()):
+            return data
+        if isinstance(request, ElectRequest) and not request.HasField("session"):
+            request.session.CopyFrom(session_to_proto(election_session(request.key)))
+        request.session.node = self._home.node or self._identity.name
+        if SERF_HEALTH not in request.session.node_checks:
+            request.session.node_checks.insert(0, SERF_HEALTH)
+        return request.SerializeToString()
 
 
-def _ttl_s(request: ElectRequest) -> float:
-    with suppress(ValueError):  # the catalog reports it
-        if (ttl_s := parse_duration(request.session.ttl or "0")) > 0:
-            return ttl_s
-    return parse_duration(ELECTION_TTL)
+class _Election:
+    """A call that begins when its responses are read. It ends with a move of the views only until its first response; from then on, the
+    watchdog decides. ``complete`` returns the first request as it is sent."""
+
+    def __init__(self, home: Home, admit: Admit, complete: Callable[[bytes], bytes]) -> None:
+        self._home = home
+        self._admit = admit
+        self._complete = complete
+        self._call: Any = None
+        self._has_begun = asyncio.Event()
+        self._first: ElectRequest | None = None
+        self._watching: asyncio.Task[None] | None = None
+
+    async def write(self, request: bytes) -> None:
+        await self._has_begun.wait()
+        if self._first is None:
+            request = self._complete(request)
+            with suppress(DecodeError):  # the catalog reports it
+                self._first = ElectRequest.FromString(request)
+        await self._call.write(request)
+
+    async def done_writing(self) -> None:
+        await self._has_begun.wait()
+        await self._call.done_writing()
+
+    def cancel(self) -> None:
+        for each in filter(None, (self._watching, self._call)):
+            each.cancel()
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        async with self._admit():
+            upstream = self._home.in_use.upstream
+            self._call = upstream.channel.stream_stream(ELECT)()
+            self._has_begun.set()
+            response = await follow(self._home.in_use, self._call.read(), Reason.SILENT)
+            if response is aio.EOF or self._first is None:
+                return
+            connection = Connection(upstream)
+            watchdog = ElectionWatchdog(self._home, upstream, self._first, ElectResponse.FromString(response).session)
+            self._watching = asyncio.create_task(_end_at_loss(watchdog, connection), name="election: watchdog")
+            while response is not aio.EOF:
+                watchdog.note_response(leads=ElectResponse.FromString(response).leads)
+                yield response
+                response = await follow(connection, self._call.read(), Reason.SILENT)
+
+
+async def _end_at_loss(watchdog: ElectionWatchdog, connection: Connection) -> None:
+    try:
+        await watchdog.wait_for_loss()
+    finally:  # a leader must not go on unwatched
+        connection.end(Reason.SILENT)

@@ -33,6 +33,7 @@ from rostra.gateway.grpc_port.consensus_servicer import CONSENSUS_SERVICE, Publi
 from rostra.gateway.grpc_port.default_token import with_default_token
 from rostra.gateway.grpc_port.gossip_servicer import PublicGossip
 from rostra.gateway.grpc_port.home_channel import HomeChannel
+from rostra.gateway.grpc_port.home_sessions import HomeSessions
 from rostra.gateway.grpc_port.http_rules import with_http_rules
 from rostra.gateway.grpc_port.near_agent import with_near_agent
 from rostra.gateway.grpc_port.server_channel import ServerChannel
@@ -116,7 +117,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
 
 def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers, dict[str, Any]]:
     """Returns the methods and the health of the services in other processes."""
-    channels, handlers = backends.channels, Handlers()
+    channels, home, handlers = backends.channels, backends.hub.home, Handlers()
     remote = [role for role in ("gossip", "consensus", "catalog") if channels.reaches(role) and not channels.is_here(role)]
     targets = {role: channels.held(role) for role in remote if role != "consensus"}
     if backends.local is not None:
@@ -124,13 +125,17 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
     ready: dict[str, Any] = {CONSENSUS_SERVICE: backends.servers.is_known}
     for role in (*targets, "consensus") if backends.identity.server and "consensus" in remote else targets:
         ready |= readiness(SERVICES_OF[role], channels.channel(role))
+    following: ServerChannel | HomeChannel | None = None
     if settings.follows_views and not channels.is_here("catalog"):
-        targets["catalog"] = cast("aio.Channel", ServerChannel(backends.servers))
+        following = ServerChannel(backends.servers)
+        targets["catalog"] = cast("aio.Channel", following)
         ready |= {f"rostra.v1.{service}": backends.servers.is_known for service in SERVICES_OF["catalog"]}
-    elif (home := backends.hub.home) is not None:
-        following = cast("aio.Channel", HomeChannel(home, backends.hub.use, backends.identity))
-        targets["catalog"] = cast("aio.Channel", HeldChannel(following, "catalog", backends.servers.hold_s))
-    if backends.hub.home is not None:
+    elif home is not None:
+        following = HomeChannel(home, backends.hub.use)
+        targets["catalog"] = cast("aio.Channel", HeldChannel(cast("aio.Channel", following), "catalog", backends.servers.hold_s))
+    if home is not None and following is not None:
+        targets["catalog"] = cast("aio.Channel", HomeSessions(targets["catalog"], following.admit_stream, home, backends.identity))
+    if home is not None:
         for name in (CONSENSUS_SERVICE, *(f"rostra.v1.{service}" for service in SERVICES_OF["catalog"])):
             ready[name] = partial(_is_ready, backends, ready[name])
     for role, channel in targets.items():

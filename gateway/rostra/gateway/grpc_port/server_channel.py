@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
-from contextlib import contextmanager
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
 from typing import Any, Final
 
@@ -23,6 +23,7 @@ from rostra.common.rpc.rated_methods import OPERATIONS
 from rostra.common.rpc.rates import Operation
 from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc, rpc_from_error
 from rostra.errors import Busy, RostraError, Unavailable, UnknownOutcome
+from rostra.views.connection import Connection
 from rostra.views.failover import Reason
 from rostra.views.servers import MAY_BE_DONE, Servers
 from rostra.views.writes import NOT_DONE
@@ -50,10 +51,16 @@ class ServerChannel:
         return partial(self._ask, path)
 
     def unary_stream(self, path: str) -> Any:
-        return lambda request: _Stream(self._servers, self._streams, lambda channel: channel.unary_stream(path)(request))
+        return lambda request: _Stream(self, lambda channel: channel.unary_stream(path)(request))
 
     def stream_stream(self, path: str) -> Any:
-        return lambda: _Stream(self._servers, self._streams, lambda channel: channel.stream_stream(path)())
+        return lambda: _Stream(self, lambda channel: channel.stream_stream(path)())
+
+    @asynccontextmanager
+    async def admit_stream(self) -> AsyncIterator[Connection]:
+        """Counts one stream, and waits for a server."""
+        with _as_status(), self._streams.taken():
+            yield await self._servers.connection()
 
     async def _ask(self, path: str, request: bytes, *, timeout: float, **options: Any) -> Any:
         """Only a read is sent again after it may have reached a server. A server's own errors are passed on as they are."""
@@ -107,9 +114,8 @@ class _Places:
 class _Stream:
     """A call that begins when its answers are read. Requests wait until then."""
 
-    def __init__(self, servers: Servers, places: _Places, begin: Any) -> None:
-        self._servers = servers
-        self._places = places
+    def __init__(self, channel: ServerChannel, begin: Any) -> None:
+        self._channel = channel
         self._begin = begin
         self._call: Any = None
         self._has_begun = asyncio.Event()
@@ -127,8 +133,7 @@ class _Stream:
             self._call.cancel()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        with _as_status(), self._places.taken():
-            connection = await self._servers.connection()
+        async with self._channel.admit_stream() as connection:
             self._call = self._begin(connection.upstream.channel)
             self._has_begun.set()
             while (answer := await connection.follow(self._call.read(), Reason.BEHIND)) is not aio.EOF:

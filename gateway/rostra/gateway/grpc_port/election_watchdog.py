@@ -1,0 +1,113 @@
+"""Notices the end of a leadership that the election's catalog cannot report, because it hangs (docs/design/failover.md)."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Any, Final
+
+from grpc import aio
+
+from rostra.common.durations import parse_duration
+from rostra.common.model.sessions import ELECTION_TTL
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.errors import Unavailable
+from rostra.v1.common_pb2 import RequestHeader
+from rostra.v1.keys_pb2 import GetKeysRequest, GetKeysResponse, WatchKeysRequest
+from rostra.v1.sessions_pb2 import ElectRequest, RenewSessionRequest, RenewSessionResponse
+from rostra.views.failover import Reason
+from rostra.views.home import Home
+from rostra.views.upstreams import Upstream
+
+RENEW_SESSION: Final = "/rostra.v1.SessionService/RenewSession"
+GET_KEYS: Final = "/rostra.v1.KeyValueService/GetKeys"
+WATCH_KEYS: Final = "/rostra.v1.KeyValueService/WatchKeys"
+PROBES: Final = 3
+"""In each TTL."""
+LONGEST_SILENCE: Final = 1.5
+"""In TTLs since the last probe. That allows for the pause between two probes, a stall of one TTL, and the catalog's recovery."""
+SAFE_SHARE: Final = 0.9
+"""Of the time until the session expires. The rest is for notifying the client."""
+PAUSE_S: Final = 0.25
+"""Before a retry, and for a running catalog to report a lost lock itself."""
+
+
+class ElectionWatchdog:
+    """Watches one stream to ``upstream``, whose ``first`` request the catalog has accepted. It acts only while the views use another
+    server: without one, nobody else can win."""
+
+    def __init__(self, home: Home, upstream: Upstream, first: ElectRequest, session_id: str) -> None:
+        self._home = home
+        self._upstream = upstream
+        self._header = RequestHeader(datacenter=first.header.datacenter)
+        self._key = first.key
+        self._session_id = session_id
+        ttl_s = parse_duration(first.session.ttl or "0")
+        self._ttl_s = ttl_s if ttl_s > 0 else parse_duration(ELECTION_TTL)
+        self._safe_until = asyncio.get_running_loop().time() + SAFE_SHARE * self._ttl_s
+        self._leads = asyncio.Event()
+        self._responses = 0
+
+    def note_response(self, *, leads: bool) -> None:
+        self._responses += 1
+        if leads:
+            self._leads.set()
+        else:
+            self._leads.clear()
+
+    async def wait_for_loss(self) -> None:
+        """Returns shortly before the session can expire, or when a leader has lost its lock and was not told."""
+        await run_until_first_ends(probes=self._keep_probing(), expiry=self._wait_for_expiry(), lock=self._wait_for_lost_lock())
+
+    @property
+    def _is_in_use(self) -> bool:
+        return self._home.in_use.upstream.address == self._upstream.address
+
+    async def _keep_probing(self) -> None:
+        """The probes are renewals, because their response says when the session would expire."""
+        clock = asyncio.get_running_loop().time
+        renew: Any = self._upstream.channel.unary_unary(RENEW_SESSION)
+        request = RenewSessionRequest(header=self._header, id=self._session_id).SerializeToString()
+        while True:
+            asked_at, pause_s = clock(), min(PAUSE_S, self._ttl_s / PROBES)
+            with suppress(aio.AioRpcError):
+                response = RenewSessionResponse.FromString(await renew(request, timeout=LONGEST_SILENCE * self._ttl_s))
+                ends_in_s = response.ends_in_ms / 1000 or self._ttl_s
+                self._safe_until = asked_at + min(SAFE_SHARE * ends_in_s, LONGEST_SILENCE * self._ttl_s)
+                pause_s = self._ttl_s / PROBES
+            await asyncio.sleep(asked_at + pause_s - clock())
+
+    async def _wait_for_expiry(self) -> None:
+        clock = asyncio.get_running_loop().time
+        while clock() < self._safe_until or self._is_in_use:  # noqa: ASYNC110 - the deadline moves
+            await asyncio.sleep(max(PAUSE_S, self._safe_until - clock()))
+
+    async def _wait_for_lost_lock(self) -> None:
+        """A failed check or an operator can end the session, or free the key, long before the TTL."""
+        while await self._leads.wait():
+            connection = self._home.in_use
+            try:
+                await connection.follow(asyncio.Future() if self._is_in_use else self._watch_key(connection.upstream.channel), min(Reason))
+            except Unavailable:  # the views have moved
+                continue
+            except aio.AioRpcError:
+                await asyncio.sleep(PAUSE_S)
+                continue
+            responses = self._responses
+            await asyncio.sleep(PAUSE_S)
+            if self._leads.is_set() and self._responses == responses:
+                return
+
+    async def _watch_key(self, channel: aio.Channel) -> None:
+        """Returns when the session does not hold the key. A watch may lag, so a default read decides."""
+        get: Any = channel.unary_unary(GET_KEYS)
+        watch: Any = channel.unary_stream(WATCH_KEYS)
+        request = GetKeysRequest(header=self._header, keys=[self._key]).SerializeToString()
+        call = watch(WatchKeysRequest(header=self._header, key=self._key).SerializeToString())
+        try:
+            while await call.read() is not aio.EOF:
+                if GetKeysResponse.FromString(await get(request, timeout=HOLD_S)).results[0].record.session != self._session_id:
+                    return
+        finally:
+            call.cancel()
