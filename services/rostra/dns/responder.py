@@ -420,7 +420,7 @@ class Responder:
         view, first = self._peek(topic), self.first_lookups
         if view is None or first is None or first.is_popular(topic, self.freshness.now):
             return view
-        if first.must_wait():
+        if self.pending < self.settings.max_pending // 2 and first.must_wait():  # the rest is for names that have no view
             return None
         first.count(topic, self.freshness.now)
         self.freshness.end_epoch()  # or the cache would answer the next lookup

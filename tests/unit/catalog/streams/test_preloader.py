@@ -137,6 +137,15 @@ async def test_a_hung_catalog_delays_one_lookup_and_a_lost_one_none():
 
 @ci
 @in_virtual_time
+async def test_a_burst_of_first_lookups_at_a_hung_catalog_loses_none():
+    async with preloading(*map(instance, "abcdefgh"), max_pending=4) as client:
+        with late_deltas(client, 3):
+            await client.write(instance("other", 2))
+            assert await asyncio.gather(*(resolve(client, name) for name in "abcdefgh")) == [["10.1.0.1"]] * 8
+
+
+@ci
+@in_virtual_time
 async def test_an_answer_from_many_new_names_needs_one_barrier():
     hosts = range(1, MAX_ROUNDS + 5)
     aliases = [Registration(Node(f"n{host}", "10.3.0.1"), service=Service("db", "db", address=f"host{host}.node.consul")) for host in hosts]
