@@ -222,7 +222,9 @@ class LocalState:
         record = self._services.get(name) if kind == "service" else self._checks.get(name)
         if record is None:
             return self._early_checks.get(key)
-        is_inherited = kind == "check" and name in self._inherited
+        if kind == "service" and self._has_inherited_script(name):
+            return None
+        is_inherited = kind == "check" and name in self._inherited and not rules.is_script(self._checks[name].check)
         is_defined = key in self._origins or name in (self._defined_services if kind == "service" else self._defined_checks)
         return None if is_defined and not is_inherited else Registered(record.registered, self._tokens.get(key, ""), is_inherited)
 
@@ -274,7 +276,9 @@ class LocalState:
         for check in named:
             self._hold(check, now, token)
         if was_defined:
-            self._inherit_checks(service.id)
+            remaining = self._defined_checks.intersection(self._of_service.get(service.id, ()))
+            self._inherited |= remaining
+            self._changes.update(map(node_check_key, remaining))
         self._follow_aliases(now)
 
     def deregister_service(self, service_id: str, now: float) -> None:
@@ -561,15 +565,10 @@ class LocalState:
         self._hold(check, now, token)
         self._checks[check.check_id] = replace(self._checks[check.check_id], successes=MANY)
 
-    def _inherit_checks(self, service_id: str) -> None:
-        """Ties a registration to the checks that remain of its definition, so that it never outlives them. A script must not outlive its
-        file, so its service remains that of the file."""
-        remaining = self._defined_checks.intersection(self._of_service.get(service_id, ()))
-        if any(rules.is_script(self._checks[check_id].check) for check_id in remaining):
-            self._defined_services.add(service_id)
-        else:
-            self._inherited |= remaining
-            self._changes.update(map(node_check_key, remaining))
+    def _has_inherited_script(self, service_id: str) -> bool:
+        """Whether the service must go with its file: a script must not outlive its file, nor an instance its check."""
+        inherited = self._inherited.intersection(self._of_service.get(service_id, ()))
+        return any(rules.is_script(self._checks[check_id].check) for check_id in inherited)
 
     def _define_files(self, definitions: Definitions, now: float) -> None:
         services = {service.id: (service, name_checks(service, checks)) for service, checks in definitions.services}
@@ -578,6 +577,8 @@ class LocalState:
         for key in (*map(node_service_key, services), *map(node_check_key, check_ids)):
             for origin in filter(None, self._holders(key)):
                 self._define_origin(Definitions(), now, origin)
+        owners = {self._checks[check_id].check.service_id for check_id in self._inherited}
+        self._defined_services.update(filter(self._has_inherited_script, owners))
         staying = {check_id for check_id in self._inherited if self._checks[check_id].check.service_id not in services}
         self._changes.update(map(node_check_key, self._inherited))
         for check_id in self._defined_checks - check_ids - staying:
@@ -647,7 +648,9 @@ class LocalState:
         siblings = tuple(each for each in self._of_service.pop(record.check.service_id) if each != check_id)
         if siblings:
             self._of_service[record.check.service_id] = siblings
-        self._inherited.discard(check_id)
+        if check_id in self._inherited:
+            self._inherited.remove(check_id)
+            self._changes.add(node_service_key(record.check.service_id))  # without a script, it must be stored
         self._aliases.pop(check_id, None)
         self._timed.pop(check_id, None)
         self._first_outputs.pop(check_id, None)

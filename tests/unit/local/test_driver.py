@@ -177,3 +177,15 @@ async def test_a_crash_does_not_bring_back_the_heartbeat_of_a_check_that_has_run
         life.driver._observed("c", critical("refused"))
     async with living(tmp_path) as life:
         assert life.statuses == {"c": "critical"}
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("reloads", [True, False])
+async def test_a_registration_outlives_its_file_once_the_script_is_deregistered(tmp_path, reloads):
+    async with living(tmp_path, definitions=Definitions([(WEB, [ttl("w"), script("script")])])) as life:
+        await life.driver.change(lambda state, now: state.register_service(WEB, now=now))
+        await life.driver.change(lambda state, now: state.deregister_check("script", now))
+        if reloads:
+            await life.driver.change(lambda state, now: state.define(Definitions(), now))
+    async with living(tmp_path) as life:
+        assert (life.driver.state.services(), list(life.statuses)) == ({"web": WEB}, ["w"])
