@@ -272,14 +272,16 @@ class Recoveries(steps.Procedures):
         assert own.ask(f"kv/{session}").json()[0].get("Session") == session
 
     def restart_without_gateway(self):
-        """Gossip keeps its address, so the gateway gets no time for a cached name."""
-        own = self.own
+        """Gossip keeps its address, so the instances get no time for a cached name. The sessions do."""
+        own, session = self.own, self._lock()
         self._stop([own])
         for role in FIVE[:4]:
             own.replace(role, address=own[role].address)
         own.until(lambda: own.glance("own.service"), "DNS serves")
-        eventually(lambda: not own.glance("own.service"), UNCHECKED_LOOKS + FAILOVER_S, "the node fails")
+        eventually(lambda: not own.glance("own.service"), UNCHECKED_LOOKS + FAILOVER_S, "the instance leaves")
         own.replace("gateway")
+        own.is_well()
+        assert own.ask(f"kv/{session}").json()[0].get("Session") == session
 
     def critical_node_waits_for_checker(self):
         own, witness = self.own, self.servers[1]

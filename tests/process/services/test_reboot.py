@@ -45,7 +45,7 @@ def test_a_reboot_keeps_the_sessions(rebooted):
 def test_a_result_from_before_the_reboot_does_not_count(rebooted):
     node, _ = rebooted
     eventually(lambda: node.dns.code("dead.service.consul") == "NXDOMAIN", SOON_S, "DNS drops the old result")
-    assert checks(node) == {"serfHealth": "passing", "_node_reboot": "critical", "service:dead": "passing"}
+    assert checks(node) == {"serfHealth": "passing", "_node_unchecked": "critical", "service:dead": "passing"}
     node.start()
     eventually(lambda: node.dns.addresses("unchecked.service.consul"), SOON_S, "the node's services return")
     eventually(lambda: checks(node) == {"serfHealth": "passing", "service:dead": "critical"}, SOON_S, "the new result")

@@ -13,6 +13,7 @@ import asyncio
 import contextlib
 import itertools
 import logging
+import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
@@ -33,7 +34,16 @@ from rostra.common.beats import next_beat
 from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
 from rostra.common.model.identity import Identity
-from rostra.common.model.processes import AFTER_REBOOT, AWAITS_TAG, DOWN_TAG, LOST_LOCAL, ROLES_TAG, ProcessState, RoleProcess, roles_tag
+from rostra.common.model.processes import (
+    AWAITS_TAG,
+    DOWN_TAG,
+    LOST_LOCAL,
+    OUTDATED_RESULTS,
+    ROLES_TAG,
+    ProcessState,
+    RoleProcess,
+    roles_tag,
+)
 from rostra.common.model.troubles import KINDS, NO_SERVER, TROUBLE_TAG, Trouble, trouble_tag
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
@@ -150,10 +160,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         """The process that ``_local_key`` describes."""
         described = own.describe()
         self._address_key = f"{REACHED_AT}{described.advertise_address} {described.address}"
-        shares_directory = self._local_key.startswith(BOOT)
-        self._has_rebooted = shares_directory and self._local_key != BOOT + boot_id()
-        is_found = shares_directory or self._local_key == self._address_key or "local" in own.roles
-        self._roster = Roster(described, self._expected_roles(), UNCHECKED_LOOKS if is_found else FIRST_REPORT_LOOKS)
+        first_looks = UNCHECKED_LOOKS if self._local_key.startswith(BOOT) or "local" in own.roles else FIRST_REPORT_LOOKS
+        self._roster = Roster(described, self._expected_roles(), first_looks, self._valid_looks())
         with_port = [role for role in self._elsewhere if role == "consensus" or (role == "catalog" and admits)]
         hosts = self._stored.get(HOSTS)
         self._hosts = Hosts(identity, with_port, hosts if isinstance(hosts, dict) else {})
@@ -171,6 +179,14 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         roles = [role for role in self._elsewhere if not (self._awaits_cluster and role in WITHOUT_DOOR)]
         return {role: self._stored.get(role) is True for role in roles if role in self._stored or role in SERVER_ROLES}
 
+    def _valid_looks(self) -> float:
+        """Returns how long the results of the node's checks count without local."""
+        if "local" not in self._elsewhere:
+            return math.inf
+        if self._local_key.startswith(BOOT) and self._local_key != BOOT + boot_id():
+            return 0
+        return UNCHECKED_LOOKS if self._local_key == self._address_key else math.inf
+
     @property
     def _awaits_local(self) -> bool:
         return self._roster.awaits_local and (self._may_have_forgotten_local or "local" in self._roster.to_expect)
@@ -184,8 +200,10 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             lacking.append("consensus")  # it may still vote, but cannot tell that its port reaches no catalog
         if lacking:
             tags[LAN][DOWN_TAG] = ",".join(lacking)
-        if self._awaits_local:
-            tags[LAN][AWAITS_TAG] = AFTER_REBOOT if self._has_rebooted else "local"
+        if self._roster.has_outdated_results:
+            tags[LAN][AWAITS_TAG] = OUTDATED_RESULTS
+        elif self._awaits_local:
+            tags[LAN][AWAITS_TAG] = "local"
         return tags
 
     def processes(self) -> Sequence[NodeProcess]:
@@ -341,7 +359,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._roster.report(self._own.describe())
         settled = None  # the state that is announced
         while True:
-            state = (self._roster.version, self._roster.is_unchecked, self._awaits_local)
+            state = (self._roster.version, self._roster.is_unchecked, self._roster.has_outdated_results, self._awaits_local)
             if state != settled:
                 for process in self._roster.processes:
                     if process.id in self._streams and process.state == ProcessState.DOWN.value:

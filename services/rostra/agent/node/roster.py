@@ -6,6 +6,7 @@ Time is counted in looks, one each second. So a pause of this process does not m
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
@@ -29,7 +30,7 @@ SILENT_LOOKS: Final = 10
 UNCHECKED_LOOKS: Final = 20
 """The node becomes critical if no local role has run for so long. A restart takes less."""
 FIRST_REPORT_LOOKS: Final = 60
-"""The same after gossip's start at a new address, if local has another data directory. It may have cached the former one for 30 s."""
+"""The same after gossip's start, if local has another data directory. It may have cached gossip's former address for 30 s."""
 SPARE_LOOKS: Final = 600
 """A process that is down is listed for so long if others have its roles."""
 
@@ -64,15 +65,19 @@ class _Entry(Struct):
 
 class Roster:
     """``expected`` has the roles that the node must have, and for each whether it was lacking when gossip last ran.
-    ``first_looks`` is the time for the first report of local."""
+    ``first_looks`` is the time for the first report of local. The results of its checks count for ``valid_looks`` of these."""
 
-    def __init__(self, own: NodeProcess, expected: Mapping[str, bool], first_looks: int = UNCHECKED_LOOKS) -> None:
+    def __init__(
+        self, own: NodeProcess, expected: Mapping[str, bool], first_looks: int = UNCHECKED_LOOKS, valid_looks: float = math.inf
+    ) -> None:
         self.version = 0
         """Grows with each change of the list. Free disk space does not count, because it changes constantly."""
         self._own_roles = frozenset(own.roles)
         self._entries: dict[str, _Entry] = {}
         self._looks_for_local = 0 if expected.get("local") else first_looks
         """The looks that remain until the node is unchecked."""
+        self._valid_looks = valid_looks
+        """The looks that remain until the results from before gossip's start are outdated. Infinite once local has taken over."""
         self._has_heard_local = False
         self.report(own)
         for role, was_lacking in expected.items():
@@ -91,6 +96,11 @@ class Roster:
     def awaits_local(self) -> bool:
         """Whether no local role has reported since gossip's start, but one still has time."""
         return not (self._has_heard_local or self.is_unchecked)
+
+    @property
+    def has_outdated_results(self) -> bool:
+        """Whether local has yet to replace outdated results. One that runs but never becomes ready gets a limited time."""
+        return -FIRST_REPORT_LOOKS < self._valid_looks <= 0 and not self.is_unchecked
 
     @property
     def lacking(self) -> list[str]:
@@ -146,6 +156,8 @@ class Roster:
         if "local" in process.roles and process.has_started:
             self._looks_for_local = UNCHECKED_LOOKS
             self._has_heard_local = True
+            if self._valid_looks > 0 or process.state == ProcessState.RUNNING.value:
+                self._valid_looks = math.inf
 
     def end(self, process_id: str, state: ProcessState, reason: str) -> None:
         """Notes that a process is stopped or down, unless that is known."""
@@ -159,6 +171,7 @@ class Roster:
     def look(self) -> None:
         """Lets a second pass."""
         self._looks_for_local -= 1
+        self._valid_looks -= 1
         for process_id, entry in tuple(self._entries.items()):
             entry.silent += 1
             if entry.silent > SILENT_LOOKS:

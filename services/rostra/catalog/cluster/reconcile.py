@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.processes import AFTER_REBOOT, AWAITS_TAG, down_roles
+from rostra.common.model.processes import AWAITS_TAG, OUTDATED_RESULTS, down_roles
 from rostra.common.model.runners import RUNNER_CHECK
 from rostra.common.model.servers import CLIENT_ROLE, ROLE_TAG, SERVER_ROLE, consul_service, is_rostra_agent, is_server, tagged_addresses
 from rostra.common.model.troubles import reaches_no_server
@@ -26,9 +26,9 @@ ALIVE_OUTPUT: Final = "Agent alive and reachable"
 FAILED_OUTPUT: Final = "Agent not live or unreachable"
 UNCHECKED_OUTPUT: Final = "Agent alive, but its local role does not run: nobody runs its checks"
 ISOLATED_OUTPUT: Final = "This runner gossips, but reaches no server."
-REBOOT_CHECK: Final = "_node_reboot"
-REBOOT_NAME: Final = "Node Reboot"
-REBOOT_OUTPUT: Final = "The machine has rebooted, and its health checker has not started yet."
+OUTDATED_CHECK: Final = "_node_unchecked"
+OUTDATED_NAME: Final = "Health Checker"
+OUTDATED_OUTPUT: Final = "The node has restarted, and its health checker has not reported yet. The results of its checks are outdated."
 
 _LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
 
@@ -39,8 +39,8 @@ class ReconciliationKind(enum.Enum):
     ALIVE = "joined, marking health alive"
     FAILED = "failed, marking health critical"
     UNCHECKED = "runs no checks, marking health critical"
-    REBOOTED = "rebooted, failing its services until its health checker starts"
-    CHECKED = "runs its checks again after a reboot"
+    OUTDATED = "has outdated check results, failing its services"
+    CHECKED = "runs its checks again"
     ISOLATED = "reaches no server, marking its runner critical"
     MISSING = "is not alive in gossip, marking health critical"
     LEFT = "left, deregistering"
@@ -85,7 +85,7 @@ def reconcile(
         match member.status:
             case MemberStatus.ALIVE if is_believed:
                 yield from _isolated_runner(store, member)
-                yield from _reboot(store, member)
+                yield from _outdated_results(store, member)
                 change = _alive(store, member, datacenter)
             case _ if _is_succeeded(store, member, named, datacenter):
                 change = None
@@ -164,19 +164,19 @@ def _isolated_runner(store: Store, member: Member) -> Iterator[Reconciliation]:
         yield Reconciliation(ReconciliationKind.ISOLATED, member.name, Registration(node, skip_node_update=True, checks=(failed,)))
 
 
-def _reboot(store: Store, member: Member) -> Iterator[Reconciliation]:
-    """Keeps a failing node check while the results of the others are from before a reboot. Unlike ``serfHealth``, it ends no session.
+def _outdated_results(store: Store, member: Member) -> Iterator[Reconciliation]:
+    """Keeps a failing node check while the other results are outdated, as after a reboot. Unlike ``serfHealth``, it ends no session.
 
     The agent removes this check like any that it does not know. The leader does too, because it may add the check after that sync."""
-    has_check = (fold(member.name), REBOOT_CHECK) in store.checks
-    has_rebooted = member.tags.get(AWAITS_TAG) == AFTER_REBOOT
-    if has_check == has_rebooted or (node := _known(store, member)) is None:
+    has_check = (fold(member.name), OUTDATED_CHECK) in store.checks
+    is_outdated = member.tags.get(AWAITS_TAG) == OUTDATED_RESULTS
+    if has_check == is_outdated or (node := _known(store, member)) is None:
         return
-    if has_rebooted:
-        check = Check(node=node.name, check_id=REBOOT_CHECK, name=REBOOT_NAME, status=HealthStatus.CRITICAL, output=REBOOT_OUTPUT)
-        yield Reconciliation(ReconciliationKind.REBOOTED, member.name, Registration(node, skip_node_update=True, checks=(check,)))
+    if is_outdated:
+        check = Check(node=node.name, check_id=OUTDATED_CHECK, name=OUTDATED_NAME, status=HealthStatus.CRITICAL, output=OUTDATED_OUTPUT)
+        yield Reconciliation(ReconciliationKind.OUTDATED, member.name, Registration(node, skip_node_update=True, checks=(check,)))
     elif "local" not in down_roles(member.tags):
-        yield Reconciliation(ReconciliationKind.CHECKED, member.name, Deregistration(node.name, check_id=REBOOT_CHECK))
+        yield Reconciliation(ReconciliationKind.CHECKED, member.name, Deregistration(node.name, check_id=OUTDATED_CHECK))
 
 
 def _node(old: Node | None, member: Member) -> Node:

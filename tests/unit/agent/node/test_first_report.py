@@ -17,7 +17,7 @@ from tests.support.virtual_time import in_virtual_time
 
 from .small_node import Tags, World, own
 
-AWAITS, REBOOTED, DOWN = {"awaits": "local"}, {"awaits": "local,reboot"}, {"down": "local"}
+AWAITS, OUTDATED, DOWN = {"awaits": "local"}, {"awaits": "local,results"}, {"down": "local"}
 
 
 @pytest.fixture
@@ -58,16 +58,18 @@ async def first_run(directory, *roles):
         (False, "second", 2, 45, AWAITS),
         (False, "first", 2, 65, DOWN),
         (False, "first", 1, 15, AWAITS),
-        (False, "first", 1, 25, DOWN),
+        (False, "first", 1, 25, OUTDATED),
+        (False, "first", 1, 55, OUTDATED),
+        (False, "first", 1, 65, DOWN),
         (True, "first", 2, 15, AWAITS),
         (True, "first", 2, 25, DOWN),
-        (True, "second", 1, 0, REBOOTED),
-        (True, "second", 1, 15, REBOOTED),
+        (True, "second", 1, 0, OUTDATED),
+        (True, "second", 1, 15, OUTDATED),
         (True, "second", 1, 25, DOWN),
     ],
 )
 @in_virtual_time
-async def test_the_checker_has_more_time_only_for_a_cached_address(directory, monkeypatch, is_shared, boot, host, after_s, announced):
+async def test_old_results_count_longer_only_for_a_cached_address(directory, monkeypatch, is_shared, boot, host, after_s, announced):
     monkeypatch.setattr("rostra.agent.node.relay.boot_id", lambda: "first")
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(directory / ("local.sock" if is_shared else "other.sock")))
@@ -81,6 +83,20 @@ async def test_the_checker_has_more_time_only_for_a_cached_address(directory, mo
         assert tags.tags == {}
     async with gossip(directory) as (_, _, tags):
         assert tags.tags == AWAITS
+
+
+@pytest.mark.parametrize(("started_after_s", "announced"), [(5, {}), (25, OUTDATED)])
+@in_virtual_time
+async def test_outdated_results_do_not_count_until_the_checker_has_synced_or_for_a_minute(directory, started_after_s, announced):
+    await first_run(directory, "local")
+    async with gossip(directory) as (world, _, tags):
+        await asyncio.sleep(started_after_s)
+        (checker := own("local")).waits_for = "its first sync"
+        await world.node(checker)
+        await asyncio.sleep(30)
+        assert tags.tags == announced
+        await asyncio.sleep(30)
+        assert tags.tags == {}
 
 
 @in_virtual_time

@@ -162,10 +162,10 @@ def test_a_reboot_fails_the_services_of_a_node_but_not_its_sessions() -> None:
     book = settled_book(member("a"))
     book.ok(CreateSession(Session(ID_2, "a", node_checks=("serfHealth",))))
     for now, failing, sessions in (
-        (member("a", awaits="local,reboot"), ["_node_reboot"], 1),
+        (member("a", awaits="local,results"), ["_node_unchecked"], 1),
         (member("a"), [], 1),
-        (member("a", awaits="local,reboot"), ["_node_reboot"], 1),
-        (member("a", down="local"), ["_node_reboot", "serfHealth"], 0),
+        (member("a", awaits="local,results"), ["_node_unchecked"], 1),
+        (member("a", down="local"), ["_node_unchecked", "serfHealth"], 0),
         (member("a"), [], 0),
     ):
         for change in decide(book, now):
