@@ -30,7 +30,7 @@ from layout_nodes import COMMANDS, Node, running_node
 from row_names import CONTAINERS, ONE_PROCESS
 from rows import CONSUL, Row
 
-from tests.process.deploy.previous import commit_of, program_of
+from tests.process.deploy.previous import RELEASES, commit_of, program_of
 
 FIVE: Final = "five services"
 RELEASE: Final = "0.10.0"
@@ -40,6 +40,8 @@ LOOKUP_ROUNDS: Final = 11
 REGISTRATION_ROUNDS: Final = 7
 ROUND_SIZE: Final = 200
 """The services of all rounds stay within the limits of preloading."""
+BUSY_CONNECTIONS: Final = 64
+BUSY_ROUND_SIZE: Final = 1280
 MIXED_ROUNDS: Final = 3
 MIXED_S: Final = 12.0
 
@@ -64,7 +66,7 @@ async def registrations(nodes: Sequence[Node]) -> Figures:
     """Each new service gets two instances. A sample includes the work that follows the responses, without the idle usage."""
     figures: Figures = {}
     numbers = itertools.count()
-    for place, registration in (("agent", _agent_registration), ("catalog", _catalog_registration)):
+    for place, registration in (("agent", _agent_registration), ("catalog", catalog_registration)):
         for connections in (CONNECTIONS, 1):
             samples = figures[f"{place} registration, {connections} at a time", "µs"] = [[] for _ in nodes]
             for _ in range(REGISTRATION_ROUNDS):
@@ -74,16 +76,33 @@ async def registrations(nodes: Sequence[Node]) -> Figures:
     return figures
 
 
+async def busy_writes(nodes: Sequence[Node]) -> Figures:
+    """As ``registrations``, but with enough connections to fill the batches."""
+    figures: Figures = {}
+    numbers = itertools.count()
+    for name, write in (("put", _put), ("catalog registration", lambda number: catalog_registration(f"new-{number // 2}", number))):
+        samples = figures[f"{name}, {BUSY_CONNECTIONS} at a time", "µs"] = [[] for _ in nodes]
+        for _ in range(REGISTRATION_ROUNDS):
+            requests = [write(each) for each in itertools.islice(numbers, BUSY_ROUND_SIZE)]
+            for own, cpu_s in zip(samples, await _costs_s(nodes, requests, BUSY_CONNECTIONS), strict=True):
+                own.append(cpu_s / BUSY_ROUND_SIZE * 1e6)
+    return figures
+
+
+def _put(number: int) -> Http:
+    return data.http("PUT", f"/v1/kv/new/{number}", b"%48d" % number, b"true", token="")
+
+
 def _agent_registration(service: str, number: int) -> Http:
     body = {"ID": f"id-{number}", "Name": service, "Check": {"TTL": "1h", "Status": "passing"}}
     return data.http("PUT", "/v1/agent/service/register", body, token="")
 
 
-def _catalog_registration(service: str, number: int) -> Http:
+def catalog_registration(service: str, number: int, token: str = "") -> Http:
     node = number % layouts.NODES
     check = {"CheckID": f"alive-{number}", "Name": "alive", "Status": "passing", "ServiceID": f"id-{number}"}
     body = {"Node": f"node-{node}", "Address": data.address(node), "Service": {"ID": f"id-{number}", "Service": service}, "Check": check}
-    return data.http("PUT", "/v1/catalog/register", body, b"true", token="")
+    return data.http("PUT", "/v1/catalog/register", body, b"true", token=token)
 
 
 async def _costs_s(nodes: Sequence[Node], requests: Sequence[Http], connections: int) -> list[float]:
@@ -122,6 +141,7 @@ async def dns_memory(nodes: Sequence[Node]) -> Figures:
 PARTS: Final[dict[str, tuple[Callable[[Sequence[Node]], Awaitable[Figures]], Sequence[str]]]] = {
     "lookups": (first_lookups, CONTENDERS),
     "registrations": (registrations, CONTENDERS),
+    "writes": (busy_writes, (FIVE, "0.11.0", ONE_PROCESS, CONSUL)),
     "mixed": (mixed, CONTENDERS),
     "memory": (dns_memory, (FIVE, RELEASE)),
 }
@@ -132,9 +152,10 @@ def running(names: Sequence[str]) -> Iterator[list[Node]]:
     """Starts a new durable server for each contender."""
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack, ThreadPoolExecutor() as pool:
         ours, consul = programs()
-        old = program_of(commit_of(RELEASE), Path(directory, "release"))
-        released = ["env", *(f"{name}={value}" for name, value in old.environment.items()), *old.command]
-        commands = {FIVE: ours.command, RELEASE: released, ONE_PROCESS: ours.command}
+        commands = {FIVE: ours.command, ONE_PROCESS: ours.command}
+        for release in RELEASES.keys() & names:
+            old = program_of(commit_of(release), Path(directory, release))
+            commands[release] = ["env", *(f"{name}={value}" for name, value in old.environment.items()), *old.command]
         starts = []
         for host, name in enumerate(names, 1):
             program = Program("rostra", commands[name], host) if name in commands else consul
