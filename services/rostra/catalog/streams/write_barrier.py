@@ -16,7 +16,7 @@ from rostra.common.rpc.deadlines import Deadlines
 from rostra.common.rpc.gathering import FULL_BATCH
 from rostra.common.rpc.request_lists import is_long_write
 from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.time_slices import TimeSlice, begin_request
+from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import RostraError
 from rostra.v1.catalog_stream_pb2 import Write
 
@@ -30,6 +30,7 @@ class WriteBarrier:
     def __init__(self, parts: CatalogParts, backlog: Backlog, tasks: StreamTasks, release: Release) -> None:
         self._is_enforced = parts.access.mode is AccessMode.ON
         self._reads = FreshReads(parts)
+        self._driver = parts.driver
         self._backlog = backlog
         self._tasks = tasks
         self._release = release
@@ -71,7 +72,7 @@ class WriteBarrier:
                 await self._reads.wait(Consistency.DEFAULT)
         except RostraError as error:
             refusal = error
-        time_slice = TimeSlice()
+        time_slice = self._driver.slice_for_batch()
         for pending in batch:
             if pending in self._held and is_long_write(self._held[pending][0]):
                 await begin_request()
