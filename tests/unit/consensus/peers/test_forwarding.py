@@ -26,7 +26,7 @@ from rostra.consensus.peers.forwarding import Forwarder, ForwardStream
 from rostra.consensus.peers.peers import AddressBook, Peers
 from rostra.consensus.raft.membership import RaftMembership
 from rostra.consensus.raft.reads import ReadBatches
-from rostra.consensus.service.servicer import MAX_GROUP, ConsensusServicer, _groups
+from rostra.consensus.service.servicer import MAX_BATCHES, MAX_GROUP, ConsensusServicer, _groups
 from rostra.consensus.storage.snapshots import MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import Busy, NotLeader, Unavailable, UnknownOutcome
@@ -120,23 +120,34 @@ async def test_who_waits_for_the_leader_is_not_forgotten_when_the_first_connecti
         await asyncio.wait([running])
 
 
+def forward_stream(consensus: Any) -> ForwardStream:
+    handlers = Handlers()
+    membership: Any = None
+    handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, ConsensusServicer(consensus, membership, IDENTITY))
+    stub = consensus_pb2_grpc.ConsensusServiceStub(InProcessChannel(handlers))
+    return ForwardStream(LEADER, stub.Propose, consensus_pb2.ProposeRequest(hello=make_hello(IDENTITY, "consensus", "")))
+
+
 async def test_forwarded_proposals_are_answered_together_and_later_than_errors(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rostra.consensus.service.servicer.LATE_S", 0.3)
-    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, asyncio.timeout(60):
-        handlers = Handlers()
-        membership: Any = None
-        handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, ConsensusServicer(consensus, membership, IDENTITY))
-        stub = consensus_pb2_grpc.ConsensusServiceStub(InProcessChannel(handlers))
-        hello = consensus_pb2.ProposeRequest(hello=make_hello(IDENTITY, "consensus", ""))
-        async with ForwardStream(LEADER, stub.Propose, hello) as stream:
-            for number in range(1, 4):
-                await stream.send(number, [b"a"], 0, 1, 30.0)
-                await until(lambda end=2 + number: consensus.core.commit_index == end)
-            await stream.send(4, [b"a"], 99, 1, 30.0)
-            (refused,) = await stream.receive()
-            assert refused[0] == 4
-            assert isinstance(refused[1], NotLeader)
-            assert [number for number, _ in await stream.receive()] == [1, 2, 3]
+    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, asyncio.timeout(60), forward_stream(consensus) as stream:
+        for number in range(1, 4):
+            await stream.send(number, [b"a"], 0, 1, 30.0)
+            await until(lambda end=2 + number: consensus.core.commit_index == end)
+        await stream.send(4, [b"a"], 99, 1, 30.0)
+        (refused,) = await stream.receive()
+        assert refused[0] == 4
+        assert isinstance(refused[1], NotLeader)
+        assert [number for number, _ in await stream.receive()] == [1, 2, 3]
+
+
+async def test_late_results_do_not_stop_a_stream_of_many_small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.consensus.service.servicer.LATE_S", 1000.0)
+    async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, forward_stream(consensus) as stream:
+        end = consensus.core.log.last_index + MAX_BATCHES + 1
+        for number in range(MAX_BATCHES + 1):
+            await stream.send(number, [b"a"], 0, 1, 30.0)
+        await until(lambda: consensus.core.commit_index >= end)
 
 
 class Slow(consensus_pb2_grpc.ConsensusServiceServicer):
