@@ -54,7 +54,7 @@ async def first_lookups(nodes: Sequence[Node]) -> Figures:
     last = layouts.HOT_SERVICES + 2 * LOOKUP_ROUNDS * ROUND_SIZE
     await asyncio.gather(*(layouts.store_services(node, range(layouts.HOT_SERVICES, last)) for node in nodes))
     await layouts.until_quiet(nodes)
-    for first_round, connections in ((0, CONNECTIONS), (LOOKUP_ROUNDS, 1)):
+    for first_round, connections in ((0, BUSY_CONNECTIONS), (LOOKUP_ROUNDS, 1)):
         case = layouts.Case("", layouts.new_name, ROUND_SIZE, connections)
         samples = figures[f"first lookup of a service, {connections} at a time", "µs"] = [[] for _ in nodes]
         for number, which in turns(len(nodes), LOOKUP_ROUNDS):
