@@ -6,6 +6,7 @@ import asyncio
 from contextlib import suppress
 from typing import Any, Final
 
+import grpc
 from grpc import aio
 
 from rostra.common.durations import parse_duration
@@ -31,6 +32,7 @@ SAFE_SHARE: Final = 0.9
 """Of the time until the session expires. The rest is for notifying the client."""
 PAUSE_S: Final = 0.25
 """Before a retry, and for a running catalog to report a lost lock itself."""
+_DENIED: Final = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED)
 
 
 class ElectionWatchdog:
@@ -57,7 +59,7 @@ class ElectionWatchdog:
             self._leads.clear()
 
     async def wait_for_loss(self) -> None:
-        """Returns shortly before the session can expire, or when a leader has lost its lock and was not told."""
+        """Returns shortly before the session can expire, or when a leader has lost its lock or its token and was not told."""
         await run_until_first_ends(probes=self._keep_probing(), expiry=self._wait_for_expiry(), lock=self._wait_for_lost_lock())
 
     @property
@@ -91,9 +93,10 @@ class ElectionWatchdog:
                 await connection.follow(asyncio.Future() if self._is_in_use else self._watch_key(connection.upstream.channel), min(Reason))
             except Unavailable:  # the views have moved
                 continue
-            except aio.AioRpcError:
-                await asyncio.sleep(PAUSE_S)
-                continue
+            except aio.AioRpcError as error:
+                if error.code() not in _DENIED:  # a running catalog also ends the election of a revoked token
+                    await asyncio.sleep(PAUSE_S)
+                    continue
             responses = self._responses
             await asyncio.sleep(PAUSE_S)
             if self._leads.is_set() and self._responses == responses:

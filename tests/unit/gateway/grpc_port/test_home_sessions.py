@@ -8,7 +8,7 @@ import pytest
 
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.status import rpc_from_error
-from rostra.errors import NoLeader
+from rostra.errors import NoLeader, PermissionDenied, UnknownToken
 from rostra.gateway.grpc_port.election_watchdog import GET_KEYS
 from rostra.gateway.grpc_port.home_channel import HomeChannel
 from rostra.gateway.grpc_port.home_sessions import CREATE_SESSION, ELECT, HomeSessions
@@ -24,7 +24,7 @@ DEFAULT = ElectRequest(key=b"key").SerializeToString()
 
 
 class Catalog:
-    """Has one election, and renews nothing between the two times of ``stall``. ``holder`` is the session of the key."""
+    """Has one election, and renews nothing between the two times of ``stall``. ``holder`` is the key's session, or an error."""
 
     def __init__(self, stall=(0, 0), ends_in_s=30, response=LEADS):
         self.stall, self.ends_in_s, self.response, self.holder = stall, ends_in_s, response, "session"
@@ -55,8 +55,8 @@ class Catalog:
         return self._get if path == GET_KEYS else self._renew
 
     async def _get(self, request, timeout):
-        if self.holder is None:
-            raise rpc_from_error(NoLeader())
+        if isinstance(self.holder, Exception):
+            raise rpc_from_error(self.holder)
         return GetKeysResponse(results=[{"record": {"session": self.holder}}]).SerializeToString()
 
     async def _renew(self, request, timeout=None):
@@ -117,11 +117,12 @@ async def test_an_election_at_a_hung_catalog_ends_before_its_session(began, mult
 
 
 @pytest.mark.parametrize(("freed_at", "ended_at"), [(2, 5.25), (9, 9.25)])
+@pytest.mark.parametrize("holder", ["", "another", UnknownToken(), PermissionDenied("Permission denied")])
 @in_virtual_time
-async def test_a_leader_learns_from_the_other_server_that_its_lock_is_lost(freed_at, ended_at):
+async def test_a_leader_learns_from_the_other_server_that_its_lock_is_lost(holder, freed_at, ended_at):
     catalog, other = Catalog((1, 999)), Catalog()
-    other.holder = None  # its first reads fail
-    asyncio.get_running_loop().call_later(freed_at, other.set_holder, "")
+    other.holder = NoLeader()
+    asyncio.get_running_loop().call_later(freed_at, other.set_holder, holder)
     assert await ends(home_of(catalog, other))
     assert catalog.now == pytest.approx(ended_at, abs=0.3)
 
