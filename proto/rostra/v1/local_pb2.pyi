@@ -29,7 +29,9 @@ class StoredToken(_message.Message):
     secret: _builtins.str
     """Secret of the token that made the registration; empty: a token of the agent applies."""
     is_inherited: _builtins.bool
-    """Whether the record is a check from a configuration file, which stayed when a registration replaced its service."""
+    """Set if a registration has replaced the service of a configuration file: on each check that remains of that file, except a script, and on
+    the service if a script remains.
+    """
     def __init__(
         self,
         *,

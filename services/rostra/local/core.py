@@ -222,9 +222,10 @@ class LocalState:
         record = self._services.get(name) if kind == "service" else self._checks.get(name)
         if record is None:
             return self._early_checks.get(key)
-        if kind == "service" and self._has_inherited_script(name):
-            return None
-        is_inherited = kind == "check" and name in self._inherited and not rules.is_script(self._checks[name].check)
+        if kind == "service":
+            is_inherited = self._has_inherited_script(name)
+        else:
+            is_inherited = name in self._inherited and not rules.is_script(self._checks[name].check)
         is_defined = key in self._origins or name in (self._defined_services if kind == "service" else self._defined_checks)
         return None if is_defined and not is_inherited else Registered(record.registered, self._tokens.get(key, ""), is_inherited)
 
@@ -566,7 +567,7 @@ class LocalState:
         self._checks[check.check_id] = replace(self._checks[check.check_id], successes=MANY)
 
     def _has_inherited_script(self, service_id: str) -> bool:
-        """Whether the service must go with its file: a script must not outlive its file, nor an instance its check."""
+        """Whether the service goes with its files, because a script must not outlive its file, nor an instance its check."""
         inherited = self._inherited.intersection(self._of_service.get(service_id, ()))
         return any(rules.is_script(self._checks[check_id].check) for check_id in inherited)
 
@@ -578,9 +579,9 @@ class LocalState:
             for origin in filter(None, self._holders(key)):
                 self._define_origin(Definitions(), now, origin)
         owners = {self._checks[check_id].check.service_id for check_id in self._inherited}
-        self._defined_services.update(filter(self._has_inherited_script, owners))
+        self._defined_services.update(filter(self._has_inherited_script, owners - {check.service_id for check in checks}))
         staying = {check_id for check_id in self._inherited if self._checks[check_id].check.service_id not in services}
-        self._changes.update(map(node_check_key, self._inherited))
+        self._changes.update(map(node_check_key, self._inherited), map(node_service_key, owners))
         for check_id in self._defined_checks - check_ids - staying:
             if check_id in self._checks:
                 self._drop_check(check_id)
@@ -650,7 +651,7 @@ class LocalState:
             self._of_service[record.check.service_id] = siblings
         if check_id in self._inherited:
             self._inherited.remove(check_id)
-            self._changes.add(node_service_key(record.check.service_id))  # without a script, it must be stored
+            self._changes.add(node_service_key(record.check.service_id))  # it may no longer depend on a script
         self._aliases.pop(check_id, None)
         self._timed.pop(check_id, None)
         self._first_outputs.pop(check_id, None)

@@ -133,10 +133,13 @@ class LocalDriver:
         ``with_scripts``. Raises ``RostraError``."""
 
         def take(state: LocalState, kept: dict[str, Registered], now: float) -> None:
-            entries = [record.entry for record in kept.values()]
-            services = [entry for entry in entries if isinstance(entry, Service)]
             # A check in a file may belong to a stored service, which must exist first.
             needed = {check.service_id for check in definitions.checks}
+            services = [
+                record.entry
+                for record in kept.values()
+                if isinstance(record.entry, Service) and (not record.is_inherited or record.entry.id in needed)
+            ]
             state.restore([service for service in services if service.id in needed], (), now)
             state.define(definitions, now)
             defined = {service.id for service, _ in definitions.services}

@@ -30,7 +30,8 @@ class Registered(Struct, frozen=True):
     entry: Service | Check
     token: str = ""
     is_inherited: bool = False
-    """The entry is a file's check of a service that a registration has replaced. It counts only while no file defines that service."""
+    """A registration has replaced a file's service. A check with this mark is from a file, and counts only while no file defines the
+    service. A service with it has such a check that is a script, and counts only while a file has a check for it."""
 
     def __repr__(self) -> str:
         return f"Registered({self.entry!r})"

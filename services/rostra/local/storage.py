@@ -158,7 +158,7 @@ def _written(record: Registered) -> bytes:
 def _read(key: bytes, value: bytes) -> Registered:
     stored = local_pb2.StoredToken.FromString(value)
     if key.startswith(b"service\0"):
-        return Registered(service_from_proto(catalog_pb2.Service.FromString(value)), stored.secret)
+        return Registered(service_from_proto(catalog_pb2.Service.FromString(value)), stored.secret, stored.is_inherited)
     if key.startswith(b"check\0"):
         return Registered(check_from_proto(catalog_pb2.Check.FromString(value)), stored.secret, stored.is_inherited)
     raise ValueError(f"there is a record of an unknown kind: {key!r}")

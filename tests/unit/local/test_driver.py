@@ -7,6 +7,7 @@ import logging
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service
 from rostra.local import driver as driver_module
@@ -189,3 +190,15 @@ async def test_a_registration_outlives_its_file_once_the_script_is_deregistered(
             await life.driver.change(lambda state, now: state.define(Definitions(), now))
     async with living(tmp_path) as life:
         assert (life.driver.state.services(), list(life.statuses)) == ({"web": WEB}, ["w"])
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("reloads", [True, False])
+async def test_a_registration_outlives_its_file_while_another_one_has_its_script(tmp_path, reloads):
+    other_file = Definitions(checks=[replace(script("script"), service_id="web")])
+    async with living(tmp_path, definitions=Definitions([(WEB, [])], other_file.checks)) as life:
+        await life.driver.change(lambda state, now: state.register_service(WEB, now=now))
+        if reloads:
+            await life.driver.change(lambda state, now: state.define(other_file, now))
+    async with living(tmp_path, definitions=other_file) as life:
+        assert (life.driver.state.services(), list(life.statuses)) == ({"web": WEB}, ["script"])
