@@ -28,7 +28,7 @@ UNCHECKED_OUTPUT: Final = "Agent alive, but its local role does not run: nobody 
 ISOLATED_OUTPUT: Final = "This runner gossips, but reaches no server."
 OUTDATED_CHECK: Final = "_node_unchecked"
 OUTDATED_NAME: Final = "Health Checker"
-OUTDATED_OUTPUT: Final = "The node has restarted, and its health checker has not reported yet. The results of its checks are outdated."
+OUTDATED_OUTPUT: Final = "The node has restarted, and its health checker has not started, or reaches no catalog. Its results are outdated."
 
 _LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
 
