@@ -23,7 +23,7 @@ def test_the_compose_file_is_the_third_step():
     assert len(text.splitlines()) <= 60
     assert len(settings) <= 9
     assert {name: (each["command"], each["environment"], each["volumes"]) for name, each in services.items()} == {
-        name: (name, settings, [f"{name}:/var/lib/rostra", *["hints:/var/lib/rostra/hints"] * (name != "dns")]) for name in FIVE
+        name: (name, settings, [f"{name}:/var/lib/rostra", "hints:/var/lib/rostra/hints"]) for name in FIVE
     }
     published = {port.removesuffix("/udp") for each in services.values() for port in each.get("ports", ())}
     assert published == {f"127.0.0.1:{port}:{port}" for port in (8500, 8502, 8600)}
