@@ -58,6 +58,8 @@ class Agent(Machine):
         self._flags = flags
         self._apart = apart
         self._fills = 0
+        self._filled_in_pause = set()
+        """The processes that may have been paused between their check for free space and their write."""
         self.volumes: list[Volume] = []
         """The disks, if they can be frozen. Otherwise they are in memory."""
 
@@ -95,11 +97,12 @@ class Agent(Machine):
             yield
 
     def supervise(self) -> None:
-        """A process may refuse to start on a full disk, and is started again when there is room. It must not end for any other reason."""
+        """A process may refuse to start on a full disk, or exit after a write that it had begun before. It is started again when there is
+        room. It must not end for any other reason."""
         ended = self._ended()
         for process in ended:
             code, output = process.wait(), process.output
-            has_refused = "No space left" in output and not process.lines
+            has_refused = "No space left" in output and (not process.lines or process in self._filled_in_pause)
             assert has_refused, f"{self.name} ended by itself with {code}:\n{output[-2000:]}"
         if ended and not self._fills:
             self.kill()
@@ -110,6 +113,7 @@ class Agent(Machine):
         """No byte is left for anybody on entering."""
         self._fills += 1
         self._fill()
+        self._filled_in_pause.update(process for name, process in self._processes.items() if self._pauses[name])
         yield
         self._fills -= 1
         if not self._fills:
