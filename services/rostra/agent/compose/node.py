@@ -84,10 +84,10 @@ def _build_relay(process: ProcessContext, own: OwnProcess, members: GossipClient
     )
 
 
-async def _has_services(process: ProcessContext) -> bool:
+async def _has_services(process: ProcessContext, has_sign_of_local: bool) -> bool:
     from rostra.agent.layout.node_record import has_services  # most nodes never need it
 
-    return await has_services(process)
+    return await has_services(process, needs_proof=not has_sign_of_local)
 
 
 def _build_telemetry(process: ProcessContext) -> list[Role]:

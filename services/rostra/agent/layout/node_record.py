@@ -7,6 +7,7 @@ with its own token (docs/design/admission.md#members).
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Final
 
@@ -23,8 +24,9 @@ from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.pages import all_pages
 from rostra.errors import PermissionDenied, RostraError
-from rostra.v1.catalog_pb2 import ListNodeServicesRequest, RegisterRequest, Registration
+from rostra.v1.catalog_pb2 import Check, ListNodeServicesRequest, ListNodeServicesResponse, RegisterRequest, Registration
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
 SYNC_S: Final = 60.0
@@ -78,13 +80,30 @@ class NodeRecord(Part):
             self._registered = own
 
 
-async def has_services(process: ProcessContext) -> bool:
-    """Whether the catalog has services or checks of this node besides the built-in ones. It is true if the agent token cannot tell."""
-    request = ListNodeServicesRequest(node=process.identity.name, paged=True)
+async def has_services(process: ProcessContext, *, needs_proof: bool = False) -> bool:
+    """Whether the catalog has services or checks of this node besides the built-in ones. It is true if the agent token cannot tell.
+
+    With ``needs_proof``, only a visible check that an agent has run counts, because a node without local may have any other entry."""
+
+    def read_page(after: str) -> Awaitable[ListNodeServicesResponse]:
+        request = ListNodeServicesRequest(node=process.identity.name, paged=True, after=after, without_check_outputs=True)
+        return ask_catalog(process, lambda to: answer_of(CatalogServiceStub(to).ListNodeServices(request, timeout=HOLD_S)))
+
     try:
         with acting_for(process.tokens.for_agent if process.tokens is not None else ""):
-            found = await ask_catalog(process, lambda to: answer_of(CatalogServiceStub(to).ListNodeServices(request, timeout=HOLD_S)))
+            async for page in all_pages(read_page):
+                if any(map(_is_run_by_agent, page.checks)) or (not needs_proof and _may_have_entries(page)):
+                    return True
     except PermissionDenied:
-        return True
-    has_checks = any(check.check_id != SERF_HEALTH for check in found.checks)
-    return found.meta.may_hide or has_checks or any(service.id != CONSUL_SERVICE for service in found.services)
+        return not needs_proof
+    return False
+
+
+def _is_run_by_agent(check: Check) -> bool:
+    """An agent sends the type of a check to the catalog, but not its definition."""
+    return bool(check.type) and not check.HasField("definition")
+
+
+def _may_have_entries(page: ListNodeServicesResponse) -> bool:
+    has_checks = any(check.check_id != SERF_HEALTH for check in page.checks)
+    return page.meta.may_hide or has_checks or any(service.id != CONSUL_SERVICE for service in page.services)

@@ -4,7 +4,7 @@ It tells the other nodes in gossip tags if the node lacks its catalog or its loc
 hosts their ports are. A file remembers the roles of the other processes, so that one which does not start after a power cut is missed too.
 It also has their hosts, or autopilot would move the server at each start of gossip. If local shares the data directory, the file has the
 ID of the machine's boot too, because the results of its checks do not count after a reboot. Otherwise it has the address at which local
-reached gossip, because a new one takes longer to find.
+reached gossip, because a new one takes longer to find. Without the file, the catalog shows whether the node has had local.
 """
 
 from __future__ import annotations
@@ -65,6 +65,8 @@ HOSTS: Final = "hosts"
 BOOT: Final = "boot:"
 REACHED_AT: Final = "at:"
 """The prefixes of the keys with the boot ID and with gossip's address. Version 0.10 would reject a text as a value."""
+FORGOTTEN: Final = "forgotten"
+"""A key of the file: gossip has started without one, and does not know yet whether the node has had local."""
 LOOK_S: Final = 1.0
 REPEAT_AFTER: Final = 2
 """An unchanged list is sent after this many reports, to show that gossip is alive."""
@@ -137,11 +139,12 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         *,
         has_wan: bool = False,
         admits: bool = False,
-        has_services: Callable[[], Awaitable[bool]] | None = None,
+        has_services: Callable[[bool], Awaitable[bool]] | None = None,
         has_full_gateway: bool = False,
         awaits_cluster: bool = False,
     ) -> None:
-        """``has_services`` returns whether the catalog has services or checks of this node. It may raise ``RostraError``.
+        """``has_services`` returns whether the catalog has entries of this node that need local. Its argument says whether there is another
+        sign of that role. It may raise ``RostraError``.
         ``awaits_cluster``: the server pins its cluster, and has no pin."""
         self._awaits_cluster = awaits_cluster
         self._has_services = has_services
@@ -153,7 +156,10 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         self._stored = _read(folder / FILE) if folder is not None else {}
         self._must_store = asyncio.Event()
-        self._may_have_forgotten_local = has_full_gateway and "local" in self._elsewhere and not self._stored
+        may_have_forgotten_local = "local" in self._elsewhere and (not self._stored or FORGOTTEN in self._stored)
+        self._awaits_full_gateway = may_have_forgotten_local and has_full_gateway
+        self._must_recall_local = may_have_forgotten_local and has_services is not None and folder is not None
+        """Until local reports or the catalog responds, it is unknown whether the node has had that role."""
         self._local_key = next((key for key in self._stored if key.startswith((BOOT, REACHED_AT))), "")
         """Where the last local process ran. Empty if that is unknown."""
         self._local_id = ""
@@ -189,7 +195,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     @property
     def _awaits_local(self) -> bool:
-        return self._roster.awaits_local and (self._may_have_forgotten_local or "local" in self._roster.to_expect)
+        return self._roster.awaits_local and (self._awaits_full_gateway or self._must_recall_local or "local" in self._roster.to_expect)
 
     @property
     def first_tags(self) -> dict[str, dict[str, str]]:
@@ -442,6 +448,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         expected: _Stored = {**self._roster.to_expect}
         if self._local_key and "local" in expected:
             expected[self._local_key] = True
+        if self._must_recall_local and "local" not in expected:
+            expected[FORGOTTEN] = True
         if self._hosts.by_role:
             expected[HOSTS] = dict(self._hosts.by_role)
         if self._folder is not None and expected != self._stored:
@@ -460,13 +468,15 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 await self._check_former_local(self._folder)
 
     async def _check_former_local(self, folder: Path) -> None:
-        """Expects local if an agent has left services behind. Otherwise they would keep their last health status."""
+        """Expects local if it has left services behind. Otherwise they would keep their last health status."""
         if self._has_services is None or "local" not in self._elsewhere or "local" in self._roster.to_expect:
             return
+        has_sign = self._awaits_full_gateway or await on_disk((folder / "local").is_dir)
         with contextlib.suppress(RostraError):  # the next probe tries again
-            if await on_disk((folder / "local").is_dir) and await self._has_services():
+            if (has_sign or self._must_recall_local) and await self._has_services(has_sign):
                 self._roster.expect("local")
-            self._has_services = None
+            self._has_services, self._must_recall_local = None, False
+            self._must_store.set()
 
     async def _probe(self, role: str, path: Path) -> None:
         if not await on_disk(path.is_socket):

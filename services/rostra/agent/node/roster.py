@@ -145,6 +145,8 @@ class Roster:
         process, known = NodeProcess(), self._entries.get(described.id)
         process.CopyFrom(described)
         if known is None:
+            if "local" in process.roles and "local" not in self._roles(self._entries.values()):
+                self._looks_for_local = max(self._looks_for_local, UNCHECKED_LOOKS)  # a node's first local gets time to start
             self._replace(process.roles)
             if len(self._entries) >= MAX_PROCESSES:
                 raise Busy(f"a node has at most {MAX_PROCESSES} processes")

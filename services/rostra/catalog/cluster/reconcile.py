@@ -167,7 +167,8 @@ def _isolated_runner(store: Store, member: Member) -> Iterator[Reconciliation]:
 def _outdated_results(store: Store, member: Member) -> Iterator[Reconciliation]:
     """Keeps a failing node check while the other results are outdated, as after a reboot. Unlike ``serfHealth``, it ends no session.
 
-    The agent removes this check like any that it does not know. The leader does too, because it may add the check after that sync."""
+    The agent removes this check like any that it does not know. The leader does too once local has reported, because it may add the
+    check after that sync."""
     has_check = (fold(member.name), OUTDATED_CHECK) in store.checks
     is_outdated = member.tags.get(AWAITS_TAG) == OUTDATED_RESULTS
     if has_check == is_outdated or (node := _known(store, member)) is None:
@@ -175,7 +176,7 @@ def _outdated_results(store: Store, member: Member) -> Iterator[Reconciliation]:
     if is_outdated:
         check = Check(node=node.name, check_id=OUTDATED_CHECK, name=OUTDATED_NAME, status=HealthStatus.CRITICAL, output=OUTDATED_OUTPUT)
         yield Reconciliation(ReconciliationKind.OUTDATED, member.name, Registration(node, skip_node_update=True, checks=(check,)))
-    elif "local" not in down_roles(member.tags):
+    elif AWAITS_TAG not in member.tags and "local" not in down_roles(member.tags):
         yield Reconciliation(ReconciliationKind.CHECKED, member.name, Deregistration(node.name, check_id=OUTDATED_CHECK))
 
 

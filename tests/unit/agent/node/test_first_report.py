@@ -11,6 +11,7 @@ import pytest
 from rostra.agent.node.link import Link
 from rostra.agent.node.relay import Relay
 from rostra.common.model.identity import Identity
+from rostra.errors import NoLeader
 from rostra.v1.processes_pb2 import GetListRequest
 from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
 from tests.support.virtual_time import in_virtual_time
@@ -29,6 +30,11 @@ def directory(monkeypatch):
     monkeypatch.setattr("rostra.agent.node.relay.PROBE_S", 3600)
     with TemporaryDirectory(dir="/tmp") as name:  # short enough for a socket
         yield Path(name)
+
+
+@pytest.fixture
+def probing(directory, monkeypatch):
+    monkeypatch.setattr("rostra.agent.node.relay.PROBE_S", 2)
 
 
 @asynccontextmanager
@@ -146,3 +152,73 @@ async def test_a_gossip_without_a_cluster_reports_its_age(directory):
     async with gossip(directory, awaits_cluster=True) as (_, relay, _):
         relay._started_at -= 3600
         assert (await relay.GetList(GetListRequest(), None)).new_for_ms // 3_600_000 == 1
+
+
+@pytest.mark.parametrize("has_full_gateway", [False, True])
+@in_virtual_time
+async def test_a_local_that_is_added_has_time_to_start(directory, has_full_gateway):
+    async with gossip(directory, has_full_gateway=has_full_gateway) as (world, _, tags):
+        await asyncio.sleep(100)
+        (checker := own("local")).started.clear()
+        await world.node(checker)
+        for _ in range(15):
+            assert "down" not in tags.tags
+            await asyncio.sleep(1)
+        checker.started.set()
+        await asyncio.sleep(5)
+        assert tags.tags == {}
+
+
+class Catalog:
+    """Has results of the node's checks, or not. None: it does not respond."""
+
+    def __init__(self, has_results):
+        self.has_results = has_results
+
+    async def has_services(self, *_):
+        if self.has_results is None:
+            raise NoLeader
+        return self.has_results
+
+
+@pytest.mark.parametrize("has_full_gateway", [False, True])
+@in_virtual_time
+async def test_a_gossip_that_lost_its_directory_requires_the_local_that_left_results(directory, probing, has_full_gateway):
+    options = {"has_services": Catalog(has_results=True).has_services, "has_full_gateway": has_full_gateway}
+    async with gossip(directory, **options) as (world, _, tags):
+        for _ in range(130):
+            assert tags.tags in (AWAITS, DOWN)
+            await asyncio.sleep(0.5)
+        assert tags.tags == DOWN
+        await world.node(own("local"))
+        await asyncio.sleep(5)
+        assert tags.tags == {}
+
+
+@pytest.mark.parametrize(("has_results", "announced"), [(True, DOWN), (False, {})])
+@in_virtual_time
+async def test_a_restart_before_the_catalog_responds_repeats_the_query(directory, probing, has_results, announced):
+    catalog = Catalog(has_results=None)
+    async with gossip(directory, has_services=catalog.has_services) as (world, _, tags):
+        await world.node(own("dns"))
+        await asyncio.sleep(30)
+        assert tags.tags == AWAITS
+    catalog.has_results = has_results
+    async with gossip(directory, has_services=catalog.has_services) as (_, _, tags):
+        assert tags.tags == AWAITS
+        await asyncio.sleep(65)
+        assert tags.tags == announced
+
+
+@in_virtual_time
+async def test_a_node_that_remembers_no_local_does_not_require_one_for_later_registrations(directory, probing):
+    catalog = Catalog(has_results=False)
+    async with gossip(directory, has_services=catalog.has_services) as (world, _, tags):
+        await world.node(own("dns"))
+        await asyncio.sleep(5)
+        assert tags.tags == {}
+    catalog.has_results = True
+    async with gossip(directory, has_services=catalog.has_services) as (_, _, tags):
+        assert tags.tags == {}
+        await asyncio.sleep(65)
+        assert tags.tags == {}

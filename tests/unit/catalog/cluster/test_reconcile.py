@@ -165,6 +165,7 @@ def test_a_reboot_fails_the_services_of_a_node_but_not_its_sessions() -> None:
         (member("a", awaits="local,results"), ["_node_unchecked"], 1),
         (member("a"), [], 1),
         (member("a", awaits="local,results"), ["_node_unchecked"], 1),
+        (member("a", awaits="local"), ["_node_unchecked"], 1),  # gossip has restarted again
         (member("a", down="local"), ["_node_unchecked", "serfHealth"], 0),
         (member("a"), [], 0),
     ):
