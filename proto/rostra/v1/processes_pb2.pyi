@@ -218,6 +218,7 @@ class NodeProcess(_message.Message):
     KEEPS_SECRETS_FIELD_NUMBER: _builtins.int
     SECRETS_EPOCH_FIELD_NUMBER: _builtins.int
     PINNED_CLUSTER_FIELD_NUMBER: _builtins.int
+    LOG_NODE_ID_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Its first role, with a number if several processes have it: "dns", "dns-2"."""
     state: _builtins.str
@@ -248,6 +249,10 @@ class NodeProcess(_message.Message):
     """The epoch of the secrets that it has fetched and loaded; 0: unknown."""
     pinned_cluster: _builtins.str
     """The pinned cluster as the process knows it, if any. Since 0.11."""
+    log_node_id: _builtins.str
+    """The node ID that its Raft log belongs to. Only a consensus that has joined a cluster sets it. A gossip process with another ID, as
+    after the loss of its directory, takes this one and restarts. Since 0.12.
+    """
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"gossip", "consensus", "catalog", "local", "dns", "gateway" or "observer"."""
@@ -281,10 +286,11 @@ class NodeProcess(_message.Message):
         keeps_secrets: _builtins.bool = ...,
         secrets_epoch: _builtins.int = ...,
         pinned_cluster: _builtins.str = ...,
+        log_node_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "name", b"name", "pid", b"pid", "pinned_cluster", b"pinned_cluster", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "log_node_id", b"log_node_id", "name", b"name", "pid", b"pid", "pinned_cluster", b"pinned_cluster", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -252,12 +252,12 @@ class _Agent:
     def _with_monitors(self, context: ProcessContext, built: Composition) -> list[Role]:
         """Returns the services, and the parts that monitor them and their files, in order of start."""
         settings, consensus, views, remote = context.settings, built.consensus, built.views, self._remote_identity
-        knows_node = context.wiring.is_here("gossip") or (remote is not None and not remote.is_provisional)
+        knows_node = context.wiring.is_here("gossip") or (remote is not None and not remote.search.is_provisional)
         checked = combine(build_checks(context, built.control, consensus, views, knows_node=knows_node), built.services)
         parts = [*checked.parts, Vitals(checked.measures)]
         if remote is not None:
             engine = consensus.role.consensus if consensus else None
-            remote.follow(built.control.node.own, context.tokens, views.discovered if views else None, engine)
+            remote.follow(built.control, context.tokens, views.discovered if views else None, engine)
             parts.append(remote)
         certificates, etcd = self._certificates, consensus.etcd_files if consensus else None
         # A DNS worker has its parent's certificates, and does not know which of them are renewed automatically.
@@ -338,7 +338,7 @@ def _own_identity(settings: Settings, folder: DataFolder | None) -> Identity:
     node_id = settings.identity.node_id
     name, datacenter = settings.identity.node_name or socket.gethostname(), settings.identity.datacenter or "dc1"
     initial = ""
-    if settings.roles.spans_hosts and settings.server.enabled:  # the Raft log on another host needs the same ID if this directory is lost
+    if settings.roles.spans_hosts and settings.server.enabled:  # the ID then survives the loss of this directory
         initial = str(uuid.uuid5(uuid.NAMESPACE_DNS, f"{name}.node.{datacenter}.rostra".lower()))
     if folder is None:
         node_id = node_id or initial or str(uuid.uuid4())

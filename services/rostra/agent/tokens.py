@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -45,6 +45,8 @@ class AgentTokens:
         self._is_kept_elsewhere = folder is None and acl.token_persistence
         self.set_by_api: Mapping[str, str] = {}
         """The secrets that replace the configured ones, by slot."""
+        self.after_set: Callable[[], Awaitable[None]] | None = None
+        """Is awaited before a change through the API is acknowledged."""
         self._stored: Mapping[str, str] = {}
         self._tokens: Mapping[str, str] = {}
         self._listeners: list[Callable[[], None]] = []
@@ -132,6 +134,8 @@ class AgentTokens:
                 self._stored = stored
             self.set_by_api = {**self.set_by_api, slot: secret}
             self._take({**self._tokens, slot: secret})
+        if self.after_set is not None:
+            await self.after_set()
         log.info("the API has set a token of this agent" if secret else "the API has removed a token of this agent", extra={"token": slot})
 
     def _take(self, tokens: Mapping[str, str]) -> None:

@@ -159,7 +159,8 @@ class Pool:
         caller did not."""
         if self._sockets is None:
             self._known = self._persistence.load_peers()
-            self.stays_out = self._known.stays_out and not self.config.rejoins_after_leave
+            is_server = self.config.place is not None and self.config.place.is_server  # it returns after Ctrl-C, to keep the quorum
+            self.stays_out = (self._known.stays_out or (self._known.has_left and not is_server)) and not self.config.rejoins_after_leave
             keys = self._persistence.load_keys(self.config.keys)
             self._keyring = Keyring(keys, is_private=self.config.has_private_keys) if keys else None
             self._sockets = transport.bind(self.config.bind_host, self.config.bind_port)
@@ -495,7 +496,7 @@ class Pool:
         wanted = known.addresses if config.rejoins_after_leave or not (known.has_left or known.stays_out) else ()
         peers = [address for address in wanted if address != str(self.address)]
         if self.stays_out and known.addresses and not (config.start_join or config.retry_join):
-            advice = "To return, run rostra join, or restart with -rejoin."
+            advice = "Ctrl-C on a client agent is a leave too. To return, run rostra join, or restart with -rejoin."
             _log.warning("this node does not rejoin its former peers after rostra leave", extra={"pool": config.pool, "advice": advice})
         search = DiscoverySettings(peers, config.start_join, config.retry_join, config.timing.reconnect_interval_s)
         discovery = PoolDiscovery(config.pool, self.join, self, self._rng)

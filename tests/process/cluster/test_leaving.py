@@ -108,10 +108,11 @@ def test_a_server_that_left_stays_out_until_it_is_told_to_join(site, roles):
     until_whole(servers)
 
 
-def test_a_client_that_left_stays_out_until_it_has_join_addresses(site):
+@pytest.mark.parametrize("leaves", [leave, lambda client: client.stop(signal.SIGINT)], ids=["command", "ctrl-c"])
+def test_a_client_that_left_stays_out_until_it_has_join_addresses(site, leaves):
     server = site.server("s1")
     client = client_of(server, "c1")
-    leave(client)
+    leaves(client)
     assert_stays_out(client.start())
     assert_stays_out(client.stop(signal.SIGUSR2).start())
     assert nodes(server) == {"s1"}

@@ -207,7 +207,7 @@ NOT_COMPARED: Final = {
         *_fields("ListDatacentersResponse", "known coordinates"),
         *_fields("ResolveAclTokenResponse", "policies roles"),
         *_fields("NodeProcess", "id has_started shared_metrics_address troubles advertise_address advertise_wan_address disk"),
-        *_fields("NodeProcess", "keeps_secrets secrets_epoch pinned_cluster"),
+        *_fields("NodeProcess", "keeps_secrets secrets_epoch pinned_cluster log_node_id"),
         "Node.coordinate",
         "Check.status_since_ns",
         "ServiceSummary.instances",

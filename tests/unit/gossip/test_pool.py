@@ -264,12 +264,12 @@ async def test_who_left_on_purpose_returns_only_when_told(pools: Pools, tmp_path
     assert "streams_opened" not in untold.stats()
 
 
-@pytest.mark.parametrize("told_by", ["join", "a join of the other", "rejoin"])
-async def test_a_member_stays_out_over_several_runs_until_it_is_told_to_join(pools: Pools, tmp_path: Path, told_by: str) -> None:
+@pytest.mark.parametrize(("told_by", "by_command"), [("join", True), ("a join of the other", True), ("rejoin", True), ("join", False)])
+async def test_a_member_stays_out_over_several_runs_until_it_is_told_to_join(pools, tmp_path, told_by, by_command):
     storage = PoolStorage(tmp_path, "lan")
     a, b = await pools.start("a"), await pools.start("b", storage=storage)
     await b.join([str(a.address)])
-    await b.leave(stays_out=True)
+    await b.leave(stays_out=by_command)
     for ends_with_ctrl_c in (False, True, False):
         await pools.stop(b)
         b = await pools.start("b", storage=storage)

@@ -18,6 +18,7 @@ from rostra.agent.node.link import Link
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
+from rostra.agent.node.sole_roles import take_node_id
 from rostra.agent.process import Role
 from rostra.agent.vitals import Measure
 from rostra.agent.workers import WORKER_VARIABLE
@@ -81,6 +82,7 @@ def _build_relay(process: ProcessContext, own: OwnProcess, members: GossipClient
         has_services=partial(_has_services, process),
         has_full_gateway=settings.roles.full_gateway,
         awaits_cluster=awaits_cluster(process),
+        take_node_id=partial(take_node_id, process),
     )
 
 

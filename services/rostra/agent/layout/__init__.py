@@ -1,7 +1,7 @@
 """What a process needs if the other roles of its node may be on other hosts (docs/design/processes.md).
 
-``identity``       ties a process without gossip to its node; ``identity_search`` finds that node, and ``identity_file`` stores it
-``identity_rules`` the decisions of those three: start, wait, restart or refuse
+``identity``       ties a process without gossip to its node; ``identity_search`` finds that node at the start
+``identity_rules`` the decisions of those two: start, wait, restart or refuse
 ``missing_flags``  names the flag that a process lacks to reach another one
 ``wrong_flags``    stops a process whose flag leads to another node or role
 ``announced_port`` a server reads through the port that it announces

@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member
@@ -17,11 +18,17 @@ from rostra.common.model.members import Member
 WAIT_S: Final = 3.0
 """Gossip gets this time to start too. The node may have a new address, and the process would then start twice."""
 STALE_NAME_S: Final = 15.0
-"""A name may lead to the wrong process for this long, because hosts that restart together can swap their addresses."""
+"""A name may lead to the wrong process for this long, because hosts that restart together can swap their addresses. A running process
+waits as long before it takes a new node ID, because consensus may give gossip the former one back."""
 FORGOTTEN_S: Final = 30.0
 """A consensus with an older log that has waited this long for its role is probably a forgotten predecessor. A rollback waits less."""
 RESTART_S: Final = 60.0
 """Such a process leaves the free role alone for this long, so that the process with the current log can restart."""
+_TOKEN_SLOTS: Final = {
+    "dns": ("default", "dns"),
+    "gateway": ("default", "agent_recovery"),
+    "local": ("default", "agent", "agent_recovery", "config_file_service_registration"),
+}
 
 
 class NodeFacts(Struct, frozen=True):
@@ -62,11 +69,7 @@ class Setup(Struct, frozen=True, kw_only=True):
     """As the node lists them."""
     configured: Mapping[str, str] = {}
     """Those of ``node_name``, ``node_id`` and ``datacenter`` that the user has set."""
-    has_sole_role: bool = False
-    """The process runs consensus or local. A node has each only once, and their directories hold its data."""
     has_node_key: bool = False
-    derives_id: bool = False
-    """A new node takes its ID from its name. Any other returns with a new ID if gossip loses its data directory."""
     has_log_in_memory: bool = False
 
 
@@ -77,58 +80,88 @@ class Survey(Struct, frozen=True):
     """The roles that gossip lists, whether their processes run or not. Processes of this one's cluster, as its former run, do not count."""
     is_source_in_cluster: bool
     """The service that this process reads from belongs to gossip's cluster too."""
-    new_for_s: float | None
-    """The time since gossip started without a pin. None if it started with one."""
-    unseen_for_s: float
-    """The time since this process last saw its own cluster."""
+    is_newer: bool
+    """Gossip started without a pin, after this process last saw its own cluster."""
 
 
-class Start(enum.Enum):
-    """What a starting process does with gossip's response."""
+class Relation(enum.Enum):
+    """How the node that gossip describes relates to the one that a process knows."""
+
+    SAME = enum.auto()
+    NEW_ID = enum.auto()
+    """It has the same name, so gossip has lost its directory."""
+    OTHER_CLUSTER = enum.auto()
+    """The server was rebuilt, or it is another copy of the deployment."""
+    OTHER_NODE = enum.auto()
+
+
+class Decision(enum.Enum):
+    """What a process does with gossip's response."""
 
     ACCEPT = enum.auto()
-    RESOLVE_AGAIN = enum.auto()
-    """The name may be stale."""
-    REFUSE_SETTINGS = enum.auto()
-    REFUSE_DIRECTORY = enum.auto()
-
-
-class Change(enum.Enum):
-    """What a running process does with gossip's response."""
-
-    ACCEPT = enum.auto()
-    """The roles were built with these facts. The process only learns the cluster."""
-    IGNORE = enum.auto()
+    ASK_AGAIN = enum.auto()
     RESTART = enum.auto()
-    FOLLOW = enum.auto()
-    """The server was rebuilt. The process stores the new cluster, and restarts."""
+    REFUSE = enum.auto()
 
 
-class Log(enum.Enum):
-    """How the Raft log relates to the cluster that gossip has pinned."""
+def relation(setup: Setup, known: NodeFacts, told: NodeFacts) -> Relation:
+    """A node is the same if it has the same ID, or the same name. With a node key, only the server's own gossip responds."""
+    was, now = known.identity, told.identity
+    if was.id != now.id and (was.name, was.datacenter) != (now.name, now.datacenter):
+        return Relation.OTHER_NODE
+    if clusters_differ(known.cluster, told.cluster) and not setup.has_node_key:
+        return Relation.OTHER_CLUSTER
+    return Relation.SAME if was.id == now.id else Relation.NEW_ID
 
-    FITS = enum.auto()
-    LOST = enum.auto()
-    FOREIGN = enum.auto()
+
+def with_id_of_log(setup: Setup, known: NodeFacts | None, told: NodeFacts) -> NodeFacts:
+    """Raft knows a server by its ID. So a process with a Raft log keeps that, and gossip takes it from the process's report."""
+    if known is None or not known.has_log or relation(setup, known, told) is not Relation.NEW_ID:
+        return told
+    return replace(told, identity=replace(told.identity, id=setup.configured.get("node_id", known.identity.id)))
 
 
-def at_start(setup: Setup, last: NodeFacts | None, told: NodeFacts, wrong_for_s: float, survey: Survey | None = None) -> Start:
+def at_start(setup: Setup, last: NodeFacts | None, told: NodeFacts, wrong_for_s: float, survey: Survey | None = None) -> Decision:
     """``last`` has the facts of the previous run. ``wrong_for_s`` is the time since gossip first described an unexpected node."""
-    if contradicted_key(setup, told.identity):
-        decision = Start.REFUSE_SETTINGS
-    elif last is not None and is_namesake(setup, last, told):
-        decision = Start.ACCEPT if was_rebuilt(setup, survey) else Start.REFUSE_DIRECTORY
-    elif last is not None and last.identity.id != told.identity.id:
-        decision = Start.REFUSE_DIRECTORY if _has_data_of_another_node(setup, last, told) else Start.ACCEPT
-    else:
-        return Start.ACCEPT
-    return Start.RESOLVE_AGAIN if _may_be_stale(setup, wrong_for_s) else decision
+    found = relation(setup, last or told, told)
+    is_contradicted = bool(contradicted_key(setup, with_id_of_log(setup, last, told).identity))
+    if (is_contradicted or found is not Relation.SAME) and setup.gossip is Address.NAME and wrong_for_s < STALE_NAME_S:
+        return Decision.ASK_AGAIN
+    is_other_copy = found is Relation.OTHER_CLUSTER and not was_rebuilt(setup, survey)
+    has_foreign_data = found is Relation.OTHER_NODE and last is not None and _is_bound_to_node(setup, last, told)
+    return Decision.REFUSE if is_contradicted or is_other_copy or has_foreign_data else Decision.ACCEPT
+
+
+def while_running(
+    setup: Setup, known: NodeFacts, told: NodeFacts, wrong_for_s: float, survey: Survey | None = None, *, is_confirmed: bool
+) -> Decision:
+    """``known`` has the facts that the roles were built with. Once gossip has confirmed them, the process follows only its own node."""
+    if (told.identity, told.enforces) == (known.identity, known.enforces) and not clusters_differ(told.cluster, known.cluster):
+        return Decision.ACCEPT
+    if not is_confirmed:
+        return Decision.RESTART
+    match relation(setup, known, told):
+        case Relation.SAME:
+            follows = True
+        case Relation.NEW_ID:
+            follows = wrong_for_s >= STALE_NAME_S
+        case Relation.OTHER_CLUSTER:
+            follows = at_start(setup, known, told, wrong_for_s, survey) is Decision.ACCEPT
+        case Relation.OTHER_NODE:
+            follows = False
+    return Decision.RESTART if follows and not setup.has_log_in_memory else Decision.ASK_AGAIN
 
 
 def may_start_without_gossip(waited_s: float, wrong_for_s: float | None, *, was_refused: bool) -> bool:
     """``wrong_for_s`` is None if the name has never led to an unexpected node. ``was_refused``: another process had the sole role."""
     is_in_doubt = wrong_for_s is not None and wrong_for_s < 2 * STALE_NAME_S
     return waited_s >= WAIT_S and not is_in_doubt and not was_refused
+
+
+def lacks_token(setup: Setup, last: NodeFacts | None, stored_slots: Collection[str]) -> bool:
+    """Whether the API has replaced a token that the process uses, and only gossip has the new one."""
+    used = {slot for role in setup.roles for slot in _TOKEN_SLOTS.get(role, ())}
+    return last is not None and bool(used.intersection(last.token_slots).difference(stored_slots))
 
 
 def may_have_predecessor(last: NodeFacts | None, told: NodeFacts, *, was_refused: bool, has_missed_gossip: bool) -> bool:
@@ -149,32 +182,10 @@ def may_take_free_role(refused_for_s: float, free_for_s: float, *, has_older_log
     return not may_be_forgotten or free_for_s >= RESTART_S
 
 
-def while_running(
-    setup: Setup, known: NodeFacts, told: NodeFacts, wrong_for_s: float, survey: Survey | None = None, *, is_confirmed: bool
-) -> Change:
-    """``known`` has the facts that the roles were built with. Once gossip has confirmed them, the gossip of a stranger is ignored."""
-    if is_namesake(setup, known, told) and was_rebuilt(setup, survey) and not _may_be_stale(setup, wrong_for_s):
-        return Change.FOLLOW
-    differs = (told.identity, told.enforces) != (known.identity, known.enforces)
-    if is_confirmed:
-        is_stranger = told.identity.id != known.identity.id or is_namesake(setup, known, told)
-        would_lose_log = setup.has_log_in_memory and (differs or told.cluster != known.cluster)
-        if is_stranger or would_lose_log:
-            return Change.IGNORE
-    return Change.RESTART if differs or _clusters_differ(told.cluster, known.cluster) else Change.ACCEPT
-
-
-def awaits_cluster(setup: Setup, known: NodeFacts, pinned: str, joined: str) -> bool:
+def awaits_cluster(setup: Setup, known: NodeFacts, told: NodeFacts) -> bool:
     """Whether gossip must be queried again, because it has not named the cluster that this process must store."""
-    if not known.identity.server:
-        return not joined and setup.has_sole_role and setup.gossip is not Address.SOCKET
-    return not pinned and (setup.gossip is not Address.SOCKET or bool(known.cluster))
-
-
-def is_namesake(setup: Setup, known: NodeFacts, told: NodeFacts) -> bool:
-    """Whether gossip has this node's ID in another cluster: the server was rebuilt, or it is another copy of the deployment. With a node
-    key, only the server's own gossip responds."""
-    return known.identity.id == told.identity.id and _clusters_differ(told.cluster, known.cluster) and not setup.has_node_key
+    named = told.cluster if known.identity.server else told.joined_cluster
+    return not named and (setup.gossip is not Address.SOCKET or bool(known.cluster))
 
 
 def was_rebuilt(setup: Setup, survey: Survey | None) -> bool:
@@ -182,16 +193,8 @@ def was_rebuilt(setup: Setup, survey: Survey | None) -> bool:
     running beside this process's cluster, or have their own processes with its roles."""
     if survey is None or not setup.roles.isdisjoint({"consensus", "catalog"}):
         return False
-    began_later = survey.new_for_s is not None and survey.new_for_s < survey.unseen_for_s
     roles = setup.roles - {"local"} or setup.roles  # gossip never forgets local
-    return began_later and survey.is_source_in_cluster and survey.taken_roles.isdisjoint(roles)
-
-
-def judge_log(held: str, pinned: str) -> Log:
-    """``held`` is the cluster of the Raft log. It is empty if there is no log."""
-    if _clusters_differ(held, pinned):
-        return Log.FOREIGN
-    return Log.LOST if pinned and not held else Log.FITS
+    return survey.is_newer and survey.is_source_in_cluster and survey.taken_roles.isdisjoint(roles)
 
 
 def contradicted_key(setup: Setup, identity: Identity) -> str:
@@ -204,17 +207,12 @@ def values_by_key(identity: Identity) -> Mapping[str, str]:
     return {"node_name": identity.name, "node_id": identity.id, "datacenter": identity.datacenter}
 
 
-def _has_data_of_another_node(setup: Setup, last: NodeFacts, told: NodeFacts) -> bool:
-    """A client's gossip may have no lasting directory or name, so its registrations follow it within its cluster."""
-    has_data = setup.has_sole_role and setup.gossip is not Address.SOCKET
-    is_other_node = setup.derives_id or last.identity.name != told.identity.name
-    may_follow = not (last.identity.server or told.identity.server or _clusters_differ(last.joined_cluster, told.joined_cluster))
-    return has_data and is_other_node and not may_follow
-
-
-def _may_be_stale(setup: Setup, wrong_for_s: float) -> bool:
-    return setup.gossip is Address.NAME and wrong_for_s < STALE_NAME_S
-
-
-def _clusters_differ(one: str, other: str) -> bool:
+def clusters_differ(one: str, other: str) -> bool:
     return bool(one and other) and one != other
+
+
+def _is_bound_to_node(setup: Setup, last: NodeFacts, told: NodeFacts) -> bool:
+    """A client's gossip may have no lasting directory or name, so its registrations follow it within its cluster."""
+    has_data = not setup.roles.isdisjoint({"consensus", "local"}) and setup.gossip is not Address.SOCKET
+    may_follow = not (last.identity.server or told.identity.server or clusters_differ(last.joined_cluster, told.joined_cluster))
+    return has_data and not may_follow

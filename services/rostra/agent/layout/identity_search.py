@@ -14,16 +14,16 @@ from socket import gethostname
 from typing import Final
 from urllib.parse import unquote
 
-from msgspec import Struct
+import msgspec
 from msgspec.structs import replace
 
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.layout import identity_rules as rules
-from rostra.agent.layout.identity_file import stored_facts, usable_facts
-from rostra.agent.layout.identity_rules import Address, NodeFacts, Setup, Start, Survey
+from rostra.agent.layout.identity_rules import Address, Decision, NodeFacts, Relation, Setup, Survey
 from rostra.agent.node.roster import listed_roles
 from rostra.agent.node.sole_roles import SOLE_ROLES, SUCCESSOR, require_role
+from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 from rostra.common.access.modes import enforces
 from rostra.common.disk_threads import on_disk
@@ -55,16 +55,6 @@ class StaleName(Unavailable):
     """Gossip has responded, but its name may still lead to another node's."""
 
 
-class Found(Struct, frozen=True):
-    """The facts to build the roles with."""
-
-    facts: NodeFacts
-    is_confirmed: bool = False
-    """They come from gossip."""
-    is_provisional: bool = False
-    """They come from the settings alone, so the other roles of the node do not share them."""
-
-
 class Stopwatch:
     """Measures how long a condition has lasted."""
 
@@ -93,6 +83,10 @@ class IdentitySearch:
         self.gossip = GossipClient(wiring.unaddressed("gossip"))
         self.wrong = Stopwatch()
         """Runs since ``-gossip`` first led to an unexpected node."""
+        self.is_confirmed = False
+        """Gossip has confirmed the facts that the roles are built with."""
+        self.is_provisional = False
+        """The facts come from the settings alone, so the other roles of the node do not share them."""
         self._loaded = loaded
         self._settings = loaded.settings
         self._wiring = wiring
@@ -107,12 +101,12 @@ class IdentitySearch:
         """As ``has_older_log`` at the first refusal."""
         self._has_missed_gossip = False
 
-    async def find(self, configured: Callable[[], Identity]) -> Found:
+    async def find(self, configured: Callable[[], Identity]) -> NodeFacts:
         """``configured`` returns the identity by the settings alone. Raises ``RostraError`` if the settings or the data directory belong
         to another node than gossip does."""
         clock = asyncio.get_running_loop().time
         began, warned_at = clock(), -math.inf
-        self._last = None if self._file is None else await on_disk(stored_facts, self._file)
+        self._last = None if self._file is None else await on_disk(stored_facts, self._file, self._settings)
         catch_up = None
         if self._settings.admission.is_apart:
             from rostra.agent.admission.catch_up import CatchUp
@@ -121,7 +115,7 @@ class IdentitySearch:
         while True:
             try:
                 told, decision = await self.ask()
-                if decision is not Start.ACCEPT or await self._is_role_free(told):
+                if decision is not Decision.ACCEPT or await self._is_role_free(told):
                     break
                 self._wiring.reconnect("gossip")
                 await asyncio.sleep(ANSWER_S)
@@ -133,7 +127,7 @@ class IdentitySearch:
                 about = {"at": ", ".join(self._settings.roles.gossip), "reason": unquote(str(error))}
             may_start = rules.may_start_without_gossip(clock() - began, self.wrong.elapsed_s, was_refused=self._was_refused)
             if may_start and (found := await self._without_gossip(configured)) is not None:
-                log.warning("gossip does not answer: this process starts without it", extra={**about, "node": found.facts.identity.name})
+                log.warning("gossip does not answer: this process starts without it", extra={**about, "node": found.identity.name})
                 return found
             if catch_up is not None and clock() - began >= rules.WAIT_S:
                 await catch_up.after_failure()
@@ -144,36 +138,42 @@ class IdentitySearch:
                 fields = {"advice": advice} if self._settings.roles.dev_dir else {**about, "advice": advice}
                 log.log(level, "waiting for gossip", extra=fields)
             await asyncio.sleep(AGAIN_S)
-        if decision is not Start.ACCEPT:
-            raise RostraError(f"{self._refusal(decision, told)} (-gossip {self._settings.roles.gossip[0]} leads to {described(told)})")
-        return Found(told, is_confirmed=True)
+        if decision is not Decision.ACCEPT:
+            raise RostraError(f"{self._refusal(told)} (-gossip {self._settings.roles.gossip[0]} leads to {described(told)})")
+        self.wrong.reset()
+        self.is_confirmed = True
+        return told
 
-    async def ask(self) -> tuple[NodeFacts, Start]:
-        """Returns gossip's facts, and the decision on them. Raises ``RostraError`` if it does not respond, or its name may be stale."""
+    async def facts_of_gossip(self) -> NodeFacts:
+        """Raises ``RostraError`` if gossip does not respond."""
         try:
             status = await self.gossip.get_status(ANSWER_S, without_pools=True)
         except Unsupported:  # the name leads to another role
             self._wiring.reconnect("gossip")
             raise
-        told = NodeFacts(status.identity, cluster=status.pinned_cluster, joined_cluster=status.joined_cluster, seen_at_s=time.time())
+        return NodeFacts(status.identity, cluster=status.pinned_cluster, joined_cluster=status.joined_cluster, seen_at_s=time.time())
+
+    async def ask(self) -> tuple[NodeFacts, Decision]:
+        """Returns gossip's facts, and the decision on them. Raises ``RostraError`` if it does not respond, or its name may be stale."""
+        told = await self.facts_of_gossip()
         survey = None if self._last is None else await self.survey(self._last, told)
         decision = rules.at_start(self.setup, self._last, told, self.wrong.elapsed_s or 0, survey)
-        if decision is Start.RESOLVE_AGAIN:
+        if decision is Decision.ASK_AGAIN:
             self.wrong.start()
             self._wiring.reconnect("gossip")
             raise StaleName(f"the name leads to {described(told)}")
+        told = rules.with_id_of_log(self.setup, self._last, told)
         return replace(told, enforces=await self._does_only_gossip_enforce(told.identity)), decision
 
     async def survey(self, known: NodeFacts, told: NodeFacts) -> Survey | None:
-        """Returns None unless gossip is a namesake that lists its processes."""
-        if not rules.is_namesake(self.setup, known, told) or (listed := await self._list_processes()) is None:
+        """Returns None unless gossip has this node in another cluster, and lists its processes."""
+        if rules.relation(self.setup, known, told) is not Relation.OTHER_CLUSTER or (listed := await self._list_processes()) is None:
             return None
         unseen_for_s = time.time() - known.seen_at_s
         return Survey(
             taken_roles=frozenset(role for each in listed.processes if each.pinned_cluster != known.cluster for role in each.roles),
             is_source_in_cluster=await self._is_source_in(told.cluster),
-            new_for_s=listed.new_for_ms / 1000 if listed.HasField("new_for_ms") else None,
-            unseen_for_s=unseen_for_s,
+            is_newer=listed.HasField("new_for_ms") and listed.new_for_ms / 1000 < unseen_for_s,
         )
 
     async def _list_processes(self) -> GetListResponse | None:
@@ -217,7 +217,7 @@ class IdentitySearch:
         except Conflict as error:
             if not self._was_refused:
                 log.warning("waiting for the predecessor to stop", extra={"reason": error})
-                if not self._settings.etcd.is_on and (listed := await self._list_processes()) is not None:
+                if (listed := await self._list_processes()) is not None:
                     self._has_older_log = rules.has_older_log(self._last, [each.id for each in listed.processes])
             self._refused.start()
             self._free.reset()
@@ -231,32 +231,43 @@ class IdentitySearch:
             log.warning("the other process has stopped: this one has older data, and waits for its return", extra=about)
         return may_take
 
-    def _refusal(self, decision: Start, told: NodeFacts) -> str:
-        if decision is Start.REFUSE_DIRECTORY:
+    def _refusal(self, told: NodeFacts) -> str:
+        if not (key := rules.contradicted_key(self.setup, told.identity)):
             assert self._last is not None
-            has_other_log = self._last.has_log and rules.is_namesake(self.setup, self._last, told)
+            has_other_log = self._last.has_log and rules.relation(self.setup, self._last, told) is Relation.OTHER_CLUSTER
             way_out = TO_ACCEPT_LOG if has_other_log else f"To move the directory to that node, delete {self._file}"
             return f"the data directory belongs to {described(self._last)}. {OWN_DIRECTORY}, and that -gossip is right. {way_out}"
-        key = rules.contradicted_key(self.setup, told.identity)
         if key == "node_id" and self.setup.has_node_key:
             return "gossip has another key: give each process of the server the same -node-key-file, and this one an empty directory"
         mine, theirs = self.setup.configured[key], rules.values_by_key(told.identity)[key]
         return f"{key} is configured as {mine!r}, but gossip reports {theirs!r} for this node"
 
-    async def _without_gossip(self, configured: Callable[[], Identity]) -> Found | None:
-        stored = None if self._file is None else await on_disk(usable_facts, self._file, self._settings)
-        if stored is not None and not rules.contradicted_key(self.setup, stored.identity):
-            return Found(stored)
-        # DNS and the gateway write nothing in the node's name, so any identity serves. Only gossip knows if the API has set their tokens.
-        if WITHOUT_DOOR.issuperset(self._settings.roles.run) and "upstreams.catalog" in self._loaded.given and self._has_token():
+    async def _without_gossip(self, configured: Callable[[], Identity]) -> NodeFacts | None:
+        last, acl, roles = self._last, self._settings.acl, self._settings.roles.run
+        if last is not None and self._file is not None:
+            if acl.enabled and rules.lacks_token(self.setup, last, (await on_disk(AgentTokens, acl, self._file.parent)).set_by_api):
+                return None
+            if (last.has_log or "consensus" not in roles) and not rules.contradicted_key(self.setup, last.identity):
+                return last
+        # DNS and the gateway write nothing in the node's name, so any identity serves. Without a token, DNS would deny every service.
+        has_token = not acl.enabled or acl.tokens.default or (acl.tokens.dns and roles == ("dns",))
+        if WITHOUT_DOOR.issuperset(roles) and "upstreams.catalog" in self._loaded.given and has_token:
             with contextlib.suppress(RostraError):
-                if await answer_of(is_serving(self._wiring.channel("catalog"), timeout_s=ANSWER_S)):
-                    return Found(NodeFacts(configured(), enforces=not self._settings.acl.enabled), is_provisional=True)
-        return None
+                self.is_provisional = await answer_of(is_serving(self._wiring.channel("catalog"), timeout_s=ANSWER_S))
+        return NodeFacts(configured(), enforces=not acl.enabled) if self.is_provisional else None
 
-    def _has_token(self) -> bool:
-        acl = self._settings.acl
-        return not acl.enabled or bool(acl.tokens.default or (acl.tokens.dns and self._settings.roles.run == ("dns",)))
+
+def stored_facts(file: Path, settings: Settings) -> NodeFacts | None:
+    """Reads ``ROLE.identity``. Returns None if it is missing or corrupt, or if gossip uses the directory for another node."""
+    folder = file.parent
+    try:
+        facts = msgspec.json.decode(file.read_bytes(), type=NodeFacts)
+        shares_folder = settings.roles.gossip[0].startswith(UNIX) and (folder / "gossip.lock").exists()
+        if shares_folder and (folder / "node-id").read_text().strip() != facts.identity.id:
+            return None
+    except (OSError, ValueError, msgspec.DecodeError):
+        return None
+    return replace(facts, has_log=facts.has_log and not settings.etcd.is_on and (folder / "consensus" / "log.mdb").exists())
 
 
 def setup_of(loaded: Loaded) -> Setup:
@@ -267,9 +278,7 @@ def setup_of(loaded: Loaded) -> Setup:
         gossip=Address.SOCKET if gossip.startswith(UNIX) else Address.NAME if host_name(gossip) else Address.IP,
         roles=frozenset(listed_roles(settings.roles.run, is_observer=settings.roles.observer)),
         configured={key: value for key, value in values.items() if key in loaded.given},
-        has_sole_role=not SOLE_ROLES.isdisjoint(settings.roles.run),
         has_node_key=bool(settings.admission.node_key),
-        derives_id=derives_id(settings),
         has_log_in_memory=settings.dev and "consensus" in settings.roles.run,
     )
 
@@ -283,11 +292,6 @@ def advice_to_reach(role: str, settings: Settings, given: Collection[str]) -> st
     address = ",".join(getattr(settings.roles, role))
     listens = "uses that socket's directory" if address.startswith("unix:") else "has a -grpc-addr that this host can reach (:: for IPv6)"
     return f"nothing responds at {address}: check the address, and that {role} is running and {listens}"
-
-
-def derives_id(settings: Settings) -> bool:
-    """Whether a new node takes its ID from its name. Any other returns with a new ID if gossip loses its data directory."""
-    return settings.roles.spans_hosts and settings.server.enabled
 
 
 def described(facts: NodeFacts) -> str:

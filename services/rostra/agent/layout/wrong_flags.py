@@ -11,12 +11,12 @@ from grpc import aio
 from rostra.agent.config import Settings
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout.identity_rules import STALE_NAME_S
-from rostra.agent.layout.identity_search import ANSWER_S, derives_id
+from rostra.agent.layout.identity_search import ANSWER_S
 from rostra.agent.wiring import Wiring
 from rostra.common.model.identity import Identity
 from rostra.common.model.troubles import OWN_DIRECTORY
 from rostra.common.part import Part
-from rostra.common.rpc.addressee import Addressee, describe_node, reached_instead
+from rostra.common.rpc.addressee import AddressedChannel, Addressee, describe_node, reached_instead
 from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.targets import UNIX, host_name
 from rostra.common.telemetry import troubles
@@ -38,8 +38,8 @@ def addressees(settings: Settings, identity: Identity, given: Collection[str]) -
             may_be_foreign = not (identity.server and "gossip" in roles.run)
         if may_be_foreign:
             found.append(Addressee(role))
-        elif "gossip" in (role, *roles.run) and not derives_id(settings):
-            found.append(Addressee(role, identity.id, (identity.name, identity.datacenter)))
+        elif "gossip" in (role, *roles.run):
+            found.append(_by_name(role, identity))
         else:
             found.append(Addressee(role, identity.id))
     return found
@@ -59,12 +59,14 @@ class WrongFlag(Part):
         """The flag has led to the right process. A later mismatch is the fault of the other process or of DNS."""
         self._checked_cluster = wiring.cluster()
         self._wrong_since: float | None = None
+        self._has_other_id = False
+        """The flag has led to a process with this node's name and another ID. One of the two is about to take gossip's ID."""
         wiring.address_to(addressee)
 
     async def start(self) -> None:
         while not self._is_confirmed:
             await self._probe()
-            if self._wrong_since is None:
+            if self._wrong_since is None or self._has_other_id:
                 return
             await asyncio.sleep(ANSWER_S)
 
@@ -81,6 +83,7 @@ class WrongFlag(Part):
             await is_serving(self._wiring.channel(self._role), timeout_s=ANSWER_S)
         except aio.AioRpcError as error:
             if reached := reached_instead(error):
+                self._has_other_id = await self._has_own_name()
                 self._handle_mismatch(reached)
                 return
         else:
@@ -88,11 +91,20 @@ class WrongFlag(Part):
         self._wrong_since = None
         troubles.clear("wrong_service", source=self)
 
+    async def _has_own_name(self) -> bool:
+        channel = AddressedChannel(self._wiring.unaddressed(self._role), self._wiring.cluster)
+        channel.address_to(_by_name(self._role, self._identity))
+        try:
+            await is_serving(channel, timeout_s=ANSWER_S)
+        except aio.AioRpcError as error:
+            return not reached_instead(error)  # it may be restarting
+        return True
+
     def _handle_mismatch(self, reached: str) -> None:
         now = asyncio.get_running_loop().time()
         own = describe_node(self._identity, self._wiring.cluster())
         problem = f"-{self._role} {self._address} leads to {reached}, but this process belongs to {own}"
-        may_be_stale = self._is_name and (self._wrong_since is None or now - self._wrong_since < STALE_NAME_S)
+        may_be_stale = self._has_other_id or (self._is_name and (self._wrong_since is None or now - self._wrong_since < STALE_NAME_S))
         has_unchecked_streams = self._is_confirmed and self._checked_cluster != self._wiring.cluster()
         if has_unchecked_streams or not (self._is_confirmed or may_be_stale):
             raise RostraError(
@@ -103,3 +115,7 @@ class WrongFlag(Part):
             log.warning("a name leads to the wrong process: resolving it again", extra={"reason": problem})
         troubles.report("wrong_service", f"{problem}.", source=self)
         self._wiring.reconnect(self._role)
+
+
+def _by_name(role: str, identity: Identity) -> Addressee:
+    return Addressee(role, identity.id, or_name=(identity.name, identity.datacenter))

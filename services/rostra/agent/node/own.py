@@ -63,6 +63,8 @@ class OwnProcess:
         self.waits_for = ""
         """Why the process is of no use yet, although its roles are ready."""
         self.pinned_cluster: Callable[[], str] = str
+        self.log_node_id = ""
+        """The node ID, if this process has a Raft log."""
         self.link_failures = 0
         self.gossip_heard_at_s = 0.0
         """The Unix time of the last message on the link."""
@@ -113,6 +115,7 @@ class OwnProcess:
             advertise_address=self._addresses.advertise,
             advertise_wan_address=self._addresses.advertise_wan,
             pinned_cluster=self.pinned_cluster(),
+            log_node_id=self.log_node_id,
         )
         for each in troubles.present():
             process.troubles.add(kind=each.kind, about=each.about, details=each.details)

@@ -33,6 +33,7 @@ from rostra.agent.node.sole_roles import RECONNECT_S, SOLE_ROLES, SUCCESSOR
 from rostra.common.beats import next_beat
 from rostra.common.disk_threads import on_disk
 from rostra.common.durable import replace_file
+from rostra.common.model.access_rules import is_uuid
 from rostra.common.model.identity import Identity
 from rostra.common.model.processes import (
     AWAITS_TAG,
@@ -142,10 +143,12 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         has_services: Callable[[bool], Awaitable[bool]] | None = None,
         has_full_gateway: bool = False,
         awaits_cluster: bool = False,
+        take_node_id: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
         """``has_services`` returns whether the catalog has entries of this node that need local. Its argument says whether there is another
         sign of that role. It may raise ``RostraError``.
-        ``awaits_cluster``: the server pins its cluster, and has no pin."""
+        ``awaits_cluster``: the server pins its cluster, and has no pin. ``take_node_id``: as in ``sole_roles``."""
+        self._take_node_id = take_node_id
         self._awaits_cluster = awaits_cluster
         self._has_services = has_services
         self._own = own
@@ -343,6 +346,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             raise BadRequest("process.id: expected the ID of the caller", field="process.id")
         if process.state not in _REPORTED or not process.version or process.ByteSize() > MAX_DESCRIPTION_BYTES:
             raise BadRequest("process: expected a state, a version and a short description", field="process")
+        if process.log_node_id and not ("consensus" in roles and is_uuid(process.log_node_id)):
+            raise BadRequest("process.log_node_id: expected a UUID, and only from consensus", field="process.log_node_id")
         return process
 
     def _welcome(self, process_id: str, stream: _Stream) -> None:
@@ -370,6 +375,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 for process in self._roster.processes:
                     if process.id in self._streams and process.state == ProcessState.DOWN.value:
                         self._part_with(process.id, process.reason)
+                    if process.id in self._streams and process.log_node_id and self._take_node_id is not None:
+                        await self._take_node_id(process.log_node_id)
                 self._publish()
                 self._hosts.follow(self._roster.processes)
                 self._must_store.set()

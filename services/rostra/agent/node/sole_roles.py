@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from grpc import aio
 
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.calls import answer_of
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unsupported
 from rostra.v1.processes_pb2 import NodeProcess, ReportRequest
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
+
+if TYPE_CHECKING:
+    from rostra.agent.context import ProcessContext
+
+log = logging.getLogger("rostra.agent")
 
 SOLE_ROLES: Final = frozenset({"consensus", "local"})
 SUCCESSOR: Final = "successor"
@@ -41,3 +48,16 @@ async def wait_while_replaced(gossip: aio.Channel, process: NodeProcess, lacks_c
             if not (isinstance(error, Conflict) or lacks_catalog()):
                 return None
         await asyncio.sleep(1)
+
+
+async def take_node_id(gossip: ProcessContext, node_id: str) -> None:
+    """Restarts gossip with the node ID of the admitted Raft log, if it has another one. Raises ``RostraError`` if that is configured."""
+    if node_id == gossip.identity.id:
+        return
+    if gossip.settings.identity.node_id:
+        raise RostraError(f"node_id is configured as {gossip.identity.id}, but the Raft log belongs to {node_id}: set node_id to that")
+    log.warning("the Raft log has another node ID: gossip restarts with it", extra={"was": gossip.identity.id, "is": node_id})
+    if gossip.folder is not None:
+        with suppress(OSError):  # the next start reports it
+            await on_disk(gossip.folder.keep_node_id, node_id)
+    gossip.stop(f"-node-id={node_id}")

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from rostra.agent.config import load
 from rostra.agent.layout import identity_rules as rules
-from rostra.agent.layout.identity_rules import Address, Change, Log, NodeFacts, Setup, Start, Survey
+from rostra.agent.layout.identity_rules import Address, Decision, NodeFacts, Setup, Survey
 from rostra.agent.layout.identity_search import setup_of
 from rostra.common.model.identity import Identity
 
@@ -16,52 +16,57 @@ NAMESAKE = NodeFacts(SERVER, cluster="theirs")
 MOVED = replace(OWN, identity=replace(SERVER, address="10.0.0.9"))
 RENAMED = replace(OWN, identity=replace(SERVER, name="s9"))
 NEW_ID = replace(OWN, identity=replace(SERVER, id="id-9"))
+WITH_LOG = replace(OWN, has_log=True)
 OTHER = replace(OWN, identity=replace(SERVER, name="s2", id="id-2"))
 
 CLIENT = NodeFacts(replace(SERVER, server=False), joined_cluster="ours")
 OTHER_CLIENT = NodeFacts(replace(OTHER.identity, server=False), joined_cluster="ours")
 
-DNS = Setup(gossip=Address.NAME, roles=frozenset({"dns"}), derives_id=True)
-GATEWAY = replace(DNS, roles=frozenset({"gateway", "local"}), has_sole_role=True)
+DNS = Setup(gossip=Address.NAME, roles=frozenset({"dns"}))
+GATEWAY = replace(DNS, roles=frozenset({"gateway", "local"}))
 LOCAL = replace(GATEWAY, roles=frozenset({"local"}))
 CONSENSUS = replace(GATEWAY, roles=frozenset({"consensus"}))
 BY_IP = replace(GATEWAY, gossip=Address.IP)
 BY_SOCKET = replace(GATEWAY, gossip=Address.SOCKET)
-RANDOM_ID = replace(GATEWAY, derives_id=False)
 SECURE = replace(GATEWAY, has_node_key=True)
 NAMED = replace(DNS, configured={"node_name": "S1", "datacenter": "dc1"})
+CONFIGURED_ID = replace(CONSENSUS, configured={"node_id": SERVER.id})
 DEV = replace(CONSENSUS, gossip=Address.SOCKET, has_log_in_memory=True)
 
 
 @pytest.mark.parametrize(
     ("setup", "last", "told", "wrong_for_s", "decision"),
     [
-        (GATEWAY, None, OWN, 0, Start.ACCEPT),
-        (GATEWAY, OWN, OWN, 0, Start.ACCEPT),
-        (GATEWAY, OWN, MOVED, 0, Start.ACCEPT),
-        (GATEWAY, OWN, RENAMED, 0, Start.ACCEPT),
-        (GATEWAY, OWN, UNPINNED, 0, Start.ACCEPT),
-        (GATEWAY, UNPINNED, OWN, 0, Start.ACCEPT),
-        (GATEWAY, OWN, NAMESAKE, 14, Start.RESOLVE_AGAIN),
-        (GATEWAY, OWN, NAMESAKE, 15, Start.REFUSE_DIRECTORY),
-        (BY_IP, OWN, NAMESAKE, 0, Start.REFUSE_DIRECTORY),
-        (SECURE, OWN, NAMESAKE, 0, Start.ACCEPT),
-        (DNS, OWN, NAMESAKE, 15, Start.REFUSE_DIRECTORY),
-        (DNS, OWN, OTHER, 14, Start.RESOLVE_AGAIN),
-        (DNS, OWN, OTHER, 15, Start.ACCEPT),
-        (GATEWAY, OWN, OTHER, 15, Start.REFUSE_DIRECTORY),
-        (GATEWAY, OWN, NEW_ID, 15, Start.REFUSE_DIRECTORY),
-        (RANDOM_ID, OWN, NEW_ID, 15, Start.ACCEPT),
-        (RANDOM_ID, OWN, OTHER, 15, Start.REFUSE_DIRECTORY),
-        (RANDOM_ID, CLIENT, OTHER_CLIENT, 15, Start.ACCEPT),
-        (RANDOM_ID, CLIENT, replace(OTHER_CLIENT, joined_cluster=""), 15, Start.ACCEPT),
-        (RANDOM_ID, CLIENT, replace(OTHER_CLIENT, joined_cluster="theirs"), 15, Start.REFUSE_DIRECTORY),
-        (RANDOM_ID, CLIENT, OTHER, 15, Start.REFUSE_DIRECTORY),
-        (RANDOM_ID, OWN, OTHER_CLIENT, 15, Start.REFUSE_DIRECTORY),
-        (BY_SOCKET, OWN, OTHER, 0, Start.ACCEPT),
-        (NAMED, None, OWN, 0, Start.ACCEPT),
-        (NAMED, None, OTHER, 14, Start.RESOLVE_AGAIN),
-        (NAMED, None, OTHER, 15, Start.REFUSE_SETTINGS),
+        (GATEWAY, None, OWN, 0, Decision.ACCEPT),
+        (GATEWAY, OWN, OWN, 0, Decision.ACCEPT),
+        (GATEWAY, OWN, MOVED, 0, Decision.ACCEPT),
+        (GATEWAY, OWN, RENAMED, 0, Decision.ACCEPT),
+        (GATEWAY, OWN, UNPINNED, 0, Decision.ACCEPT),
+        (GATEWAY, UNPINNED, OWN, 0, Decision.ACCEPT),
+        (GATEWAY, OWN, NAMESAKE, 14, Decision.ASK_AGAIN),
+        (GATEWAY, OWN, NAMESAKE, 15, Decision.REFUSE),
+        (BY_IP, OWN, NAMESAKE, 0, Decision.REFUSE),
+        (SECURE, OWN, NAMESAKE, 0, Decision.ACCEPT),
+        (DNS, OWN, NAMESAKE, 15, Decision.REFUSE),
+        (DNS, OWN, OTHER, 14, Decision.ASK_AGAIN),
+        (DNS, OWN, OTHER, 15, Decision.ACCEPT),
+        (GATEWAY, OWN, OTHER, 15, Decision.REFUSE),
+        (GATEWAY, OWN, NEW_ID, 14, Decision.ASK_AGAIN),
+        (GATEWAY, OWN, NEW_ID, 15, Decision.ACCEPT),
+        (BY_IP, OWN, NEW_ID, 0, Decision.ACCEPT),
+        (GATEWAY, OWN, replace(NEW_ID, cluster="theirs"), 15, Decision.REFUSE),
+        (CONSENSUS, WITH_LOG, NEW_ID, 14, Decision.ASK_AGAIN),
+        (CONFIGURED_ID, WITH_LOG, NEW_ID, 15, Decision.ACCEPT),
+        (CONFIGURED_ID, OWN, NEW_ID, 15, Decision.REFUSE),
+        (GATEWAY, CLIENT, OTHER_CLIENT, 15, Decision.ACCEPT),
+        (GATEWAY, CLIENT, replace(OTHER_CLIENT, joined_cluster=""), 15, Decision.ACCEPT),
+        (GATEWAY, CLIENT, replace(OTHER_CLIENT, joined_cluster="theirs"), 15, Decision.REFUSE),
+        (GATEWAY, CLIENT, OTHER, 15, Decision.REFUSE),
+        (GATEWAY, OWN, OTHER_CLIENT, 15, Decision.REFUSE),
+        (BY_SOCKET, OWN, OTHER, 0, Decision.ACCEPT),
+        (NAMED, None, OWN, 0, Decision.ACCEPT),
+        (NAMED, None, OTHER, 14, Decision.ASK_AGAIN),
+        (NAMED, None, OTHER, 15, Decision.REFUSE),
     ],
 )
 def test_a_start(setup, last, told, wrong_for_s, decision):
@@ -71,28 +76,55 @@ def test_a_start(setup, last, told, wrong_for_s, decision):
 @pytest.mark.parametrize(
     ("setup", "taken", "is_source_in_cluster", "wrong_for_s", "start", "change"),
     [
-        (DNS, "gossip consensus catalog", True, 15, Start.ACCEPT, Change.FOLLOW),
-        (DNS, "gossip consensus catalog gateway local", True, 15, Start.ACCEPT, Change.FOLLOW),
-        (DNS, "gossip consensus catalog", True, 14, Start.RESOLVE_AGAIN, Change.IGNORE),
-        (DNS, "gossip consensus catalog", False, 99, Start.REFUSE_DIRECTORY, Change.IGNORE),
-        (DNS, "gossip consensus catalog dns", True, 99, Start.REFUSE_DIRECTORY, Change.IGNORE),
-        (BY_IP, "gossip consensus catalog", True, 0, Start.ACCEPT, Change.FOLLOW),
-        (GATEWAY, "gossip local", True, 15, Start.ACCEPT, Change.FOLLOW),
-        (GATEWAY, "gossip gateway", True, 99, Start.REFUSE_DIRECTORY, Change.IGNORE),
-        (LOCAL, "gossip gateway", True, 15, Start.ACCEPT, Change.FOLLOW),
-        (LOCAL, "gossip local", True, 99, Start.REFUSE_DIRECTORY, Change.IGNORE),
-        (CONSENSUS, "gossip", True, 99, Start.REFUSE_DIRECTORY, Change.IGNORE),
+        (DNS, "gossip consensus catalog", True, 15, Decision.ACCEPT, Decision.RESTART),
+        (DNS, "gossip consensus catalog gateway local", True, 15, Decision.ACCEPT, Decision.RESTART),
+        (DNS, "gossip consensus catalog", True, 14, Decision.ASK_AGAIN, Decision.ASK_AGAIN),
+        (DNS, "gossip consensus catalog", False, 99, Decision.REFUSE, Decision.ASK_AGAIN),
+        (DNS, "gossip consensus catalog dns", True, 99, Decision.REFUSE, Decision.ASK_AGAIN),
+        (BY_IP, "gossip consensus catalog", True, 0, Decision.ACCEPT, Decision.RESTART),
+        (GATEWAY, "gossip local", True, 15, Decision.ACCEPT, Decision.RESTART),
+        (GATEWAY, "gossip gateway", True, 99, Decision.REFUSE, Decision.ASK_AGAIN),
+        (LOCAL, "gossip gateway", True, 15, Decision.ACCEPT, Decision.RESTART),
+        (LOCAL, "gossip local", True, 99, Decision.REFUSE, Decision.ASK_AGAIN),
+        (CONSENSUS, "gossip", True, 99, Decision.REFUSE, Decision.ASK_AGAIN),
     ],
 )
 def test_a_rebuilt_server_is_followed_but_no_other_copy_of_the_deployment(setup, taken, is_source_in_cluster, wrong_for_s, start, change):
-    survey = Survey(frozenset(taken.split()), is_source_in_cluster, new_for_s=20, unseen_for_s=21)
+    survey = Survey(frozenset(taken.split()), is_source_in_cluster, is_newer=True)
     assert rules.at_start(setup, OWN, NAMESAKE, wrong_for_s, survey) is start
     assert rules.while_running(setup, OWN, NAMESAKE, wrong_for_s, survey, is_confirmed=True) is change
 
 
-@pytest.mark.parametrize("new_for_s", [None, 22])
-def test_a_cluster_that_ran_beside_the_own_one_is_no_rebuilt_one(new_for_s):
-    assert not rules.was_rebuilt(DNS, Survey(frozenset({"gossip"}), True, new_for_s, unseen_for_s=21))
+@pytest.mark.parametrize(
+    ("setup", "known", "told", "node_id"),
+    [
+        (CONSENSUS, WITH_LOG, NEW_ID, SERVER.id),
+        (replace(CONSENSUS, configured={"node_id": "id-9"}), WITH_LOG, NEW_ID, "id-9"),
+        (CONSENSUS, OWN, NEW_ID, "id-9"),
+        (CONSENSUS, None, NEW_ID, "id-9"),
+        (CONSENSUS, WITH_LOG, replace(NEW_ID, cluster="theirs"), "id-9"),
+        (CONSENSUS, WITH_LOG, OTHER, "id-2"),
+    ],
+)
+def test_a_raft_log_keeps_its_node_id_only_beside_its_own_gossip(setup, known, told, node_id):
+    assert rules.with_id_of_log(setup, known, told).identity.id == node_id
+
+
+@pytest.mark.parametrize(
+    ("setup", "set_by_api", "stored", "lacks"),
+    [
+        (DNS, "default", "", True),
+        (DNS, "dns", "", True),
+        (DNS, "dns", "dns", False),
+        (DNS, "agent replication", "", False),
+        (replace(DNS, roles=frozenset({"gateway"})), "agent_recovery", "", True),
+        (replace(DNS, roles=frozenset({"gateway"})), "agent dns", "", False),
+        (GATEWAY, "agent", "default", True),
+        (CONSENSUS, "default", "", False),
+    ],
+)
+def test_a_process_needs_only_the_tokens_that_it_uses(setup, set_by_api, stored, lacks):
+    assert rules.lacks_token(setup, replace(OWN, token_slots=tuple(set_by_api.split())), stored.split()) is lacks
 
 
 @pytest.mark.parametrize(
@@ -136,16 +168,16 @@ def test_who_yields_to_a_predecessor(last, told, was_refused, has_missed_gossip,
 @pytest.mark.parametrize(
     ("setup", "known", "told", "when_confirmed", "before"),
     [
-        (DNS, OWN, OWN, Change.ACCEPT, Change.ACCEPT),
-        (DNS, UNPINNED, OWN, Change.ACCEPT, Change.ACCEPT),
-        (DNS, OWN, MOVED, Change.RESTART, Change.RESTART),
-        (DNS, OWN, RENAMED, Change.RESTART, Change.RESTART),
-        (DNS, OWN, replace(OWN, enforces=True), Change.RESTART, Change.RESTART),
-        (DNS, OWN, OTHER, Change.IGNORE, Change.RESTART),
-        (DNS, OWN, NAMESAKE, Change.IGNORE, Change.RESTART),
-        (SECURE, OWN, NAMESAKE, Change.RESTART, Change.RESTART),
-        (DEV, OWN, OWN, Change.ACCEPT, Change.ACCEPT),
-        (DEV, OWN, MOVED, Change.IGNORE, Change.RESTART),
+        (DNS, OWN, OWN, Decision.ACCEPT, Decision.ACCEPT),
+        (DNS, UNPINNED, OWN, Decision.ACCEPT, Decision.ACCEPT),
+        (DNS, OWN, MOVED, Decision.RESTART, Decision.RESTART),
+        (DNS, OWN, RENAMED, Decision.RESTART, Decision.RESTART),
+        (DNS, OWN, replace(OWN, enforces=True), Decision.RESTART, Decision.RESTART),
+        (DNS, OWN, OTHER, Decision.ASK_AGAIN, Decision.RESTART),
+        (DNS, OWN, NAMESAKE, Decision.ASK_AGAIN, Decision.RESTART),
+        (SECURE, OWN, NAMESAKE, Decision.RESTART, Decision.RESTART),
+        (DEV, OWN, OWN, Decision.ACCEPT, Decision.ACCEPT),
+        (DEV, OWN, MOVED, Decision.ASK_AGAIN, Decision.RESTART),
     ],
 )
 def test_a_running_process(setup, known, told, when_confirmed, before):
@@ -160,7 +192,7 @@ def test_a_running_process(setup, known, told, when_confirmed, before):
         (DNS, UNPINNED, "ours", False),
         (BY_SOCKET, UNPINNED, "", False),
         (BY_SOCKET, OWN, "", True),
-        (DNS, CLIENT, "", False),
+        (DNS, CLIENT, "", True),
         (GATEWAY, CLIENT, "", True),
         (GATEWAY, CLIENT, "ours", False),
         (BY_SOCKET, CLIENT, "", False),
@@ -168,15 +200,21 @@ def test_a_running_process(setup, known, told, when_confirmed, before):
 )
 def test_gossip_is_queried_until_it_has_named_its_cluster(setup, known, named, asks_again):
     pinned, joined = (named, "ours") if known.identity.server else ("", named)
-    assert rules.awaits_cluster(setup, known, pinned, joined) is asks_again
+    assert rules.awaits_cluster(setup, known, replace(known, cluster=pinned, joined_cluster=joined)) is asks_again
 
 
 @pytest.mark.parametrize(
-    ("held", "pinned", "result"),
-    [("", "", Log.FITS), ("ours", "", Log.FITS), ("ours", "ours", Log.FITS), ("", "ours", Log.LOST), ("theirs", "ours", Log.FOREIGN)],
+    ("setup", "told", "wrong_for_s", "decision"),
+    [
+        (BY_IP, NEW_ID, 14, Decision.ASK_AGAIN),
+        (BY_IP, NEW_ID, 15, Decision.RESTART),
+        (BY_IP, OTHER, 99, Decision.ASK_AGAIN),
+        (BY_IP, replace(NEW_ID, cluster="theirs"), 99, Decision.ASK_AGAIN),
+        (DEV, NEW_ID, 99, Decision.ASK_AGAIN),
+    ],
 )
-def test_the_log(held, pinned, result):
-    assert rules.judge_log(held, pinned) is result
+def test_a_running_process_takes_a_new_id_only_from_its_own_gossip(setup, told, wrong_for_s, decision):
+    assert rules.while_running(setup, OWN, told, wrong_for_s, is_confirmed=True) is decision
 
 
 @pytest.mark.parametrize(

@@ -10,10 +10,10 @@ import pytest
 from rostra.agent.config import load
 from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.agent.layout.identity import NodeIdentity
-from rostra.agent.layout.identity_file import stored_facts
 from rostra.agent.layout.identity_rules import FORGOTTEN_S, RESTART_S, STALE_NAME_S, WAIT_S, NodeFacts
 from rostra.agent.layout.identity_search import ANSWER_S, setup_of
 from rostra.agent.node.sole_roles import SUCCESSOR
+from rostra.agent.tokens import AgentTokens
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.rpc.health import HealthCheckResponse
@@ -26,6 +26,7 @@ from tests.support.virtual_time import in_virtual_time
 MACHINE = Machine("host", (InterfaceAddress("eth0", "10.0.0.7", 24),), "eth0")
 NODE = Identity("n1", "the-id", "dc1", "10.0.0.1", server=True)
 CONFIGURED = Identity("host", "", "dc1")
+DEFAULT_TOKEN = '-hcl=acl{enabled=true,tokens{default="secret"}}'
 SERVERS = (Member("s1", "10.0.0.2", 8301, {}, MemberStatus.ALIVE, 1),)
 
 
@@ -39,11 +40,16 @@ def status_of(name=NODE.name, address=NODE.address, cluster="ours"):
     return GetStatusResponse(node=node, advertise_address=address, server=True, pinned_cluster=cluster)
 
 
+def stored_facts(file):
+    return msgspec.json.decode(file.read_bytes(), type=NodeFacts)
+
+
 class Peer:
     """A channel to the other services of the node. ``status`` is None while gossip is down."""
 
     def __init__(self, status):
         self.status = status
+        self.new_for_ms = 0
         self.refused_ids = set()
         self.role_requests = 0
 
@@ -53,7 +59,7 @@ class Peer:
             responses = {
                 "GetStatus": self.status,
                 "ListMembers": ListMembersResponse(),
-                "GetList": GetListResponse(new_for_ms=0),
+                "GetList": GetListResponse(new_for_ms=self.new_for_ms),
                 "Check": HealthCheckResponse(status=HealthCheckResponse.SERVING),
             }
             response = responses[path.rpartition("/")[2]]
@@ -83,7 +89,11 @@ class Process:
         self.file = folder and folder / f"{role}.identity"
         if stored is not None:
             self.file.write_bytes(msgspec.json.encode(stored))
-        self.own = SimpleNamespace(id="this", link_failures=0, gossip_heard_at_s=0.0, is_leaving=False)
+            if stored.has_log:
+                (folder / "consensus").mkdir()
+                (folder / "consensus/log.mdb").touch()
+        self.own = SimpleNamespace(id="this", link_failures=0, gossip_heard_at_s=0.0)
+        self.control = SimpleNamespace(node=SimpleNamespace(own=self.own), is_leaving=False)
         self.wiring = SimpleNamespace(
             unaddressed=lambda _: self.peer,
             channel=lambda _: self.peer,
@@ -99,7 +109,7 @@ class Process:
 
     async def start(self, tokens=None, servers=None, engine=None):
         await self.find()
-        self.identity.follow(self.own, tokens, servers, engine)
+        self.identity.follow(self.control, tokens, servers, engine)
         running = asyncio.create_task(self.identity.run())
         assert not await ends(running)
         return running
@@ -127,7 +137,7 @@ async def test_a_process_stores_what_its_next_start_needs(tmp_path, role, server
 async def test_only_a_process_that_leaves_forgets_its_cluster(tmp_path, is_leaving, cluster):
     process = Process(tmp_path, "dns")
     await process.start()
-    process.own.is_leaving = is_leaving
+    process.control.is_leaving = is_leaving
     await process.identity.stop()
     assert stored_facts(process.file).cluster == cluster
 
@@ -160,9 +170,9 @@ async def test_a_process_restarts_when_its_node_has_changed(tmp_path, status):
 async def test_a_process_that_has_found_its_node_ignores_the_gossip_of_a_stranger():
     process = Process(None, "dns")
     await process.find()
-    process.peer.status.node.id = "another"
-    process.identity.follow(process.own, None, None, None)
-    assert not await ends(asyncio.create_task(process.identity.run()))
+    process.peer.status.node.id = process.peer.status.node.name = "another"
+    process.identity.follow(process.control, None, None, None)
+    assert not await ends(asyncio.create_task(process.identity.run()), 2 * STALE_NAME_S)
 
 
 @pytest.mark.parametrize(("command", "source"), [("dns", "catalog"), ("catalog -observer -consensus=consensus", "consensus")])
@@ -222,9 +232,14 @@ async def test_a_process_waits_for_its_role_and_with_an_older_log_for_the_return
         ("local", NodeFacts(NODE), NODE),
         ("local -node=n2", NodeFacts(NODE), None),
         ("local -catalog=catalog", None, None),
+        ("consensus", NodeFacts(NODE, has_log=True), NODE),
+        ("consensus", NodeFacts(NODE), None),
+        (f"dns -catalog=catalog {DEFAULT_TOKEN}", NodeFacts(NODE, token_slots=("default",)), None),
+        (f"gateway -catalog=catalog {DEFAULT_TOKEN}", NodeFacts(NODE, token_slots=("default",)), None),
+        (f"gateway -catalog=catalog {DEFAULT_TOKEN}", NodeFacts(NODE, token_slots=("agent",)), NODE),
         ("dns -catalog=catalog", None, CONFIGURED),
         ("dns -catalog=catalog -hcl=acl{enabled=true}", None, None),
-        ('gateway -catalog=catalog -hcl=acl{enabled=true,tokens{default="secret"}}', None, CONFIGURED),
+        (f"gateway -catalog=catalog {DEFAULT_TOKEN}", None, CONFIGURED),
     ],
 )
 @in_virtual_time
@@ -233,7 +248,7 @@ async def test_a_start_without_gossip_needs_stored_facts_or_only_reads_from_a_gi
     process.peer.status = None
     search = process.find()
     assert (search.result().identity if await ends(search) else None) == identity
-    assert process.identity.is_provisional is (identity is CONFIGURED)
+    assert process.identity.search.is_provisional is (identity is CONFIGURED)
 
 
 @in_virtual_time
@@ -257,3 +272,33 @@ def test_only_consensus_in_development_mode_would_lose_its_log_in_a_restart():
     assert setup_of(loaded("consensus", "-dev")).has_log_in_memory
     assert not setup_of(loaded("consensus")).has_log_in_memory
     assert not setup_of(loaded("dns", "-dev", "-catalog=catalog")).has_log_in_memory
+
+
+@pytest.mark.parametrize("new_for_ms", [None, 3_600_000])
+@in_virtual_time
+async def test_a_cluster_that_ran_beside_the_own_one_is_no_rebuilt_one(tmp_path, new_for_ms):
+    process = Process(tmp_path, "dns")
+    running = await process.start()
+    process.peer.status, process.peer.new_for_ms = status_of(cluster="theirs"), new_for_ms
+    process.own.link_failures += 1
+    assert not await ends(running, 2 * STALE_NAME_S)
+
+
+@in_virtual_time
+async def test_a_replaced_token_is_noted_before_the_change_is_acknowledged(tmp_path):
+    process, tokens = Process(tmp_path, "dns"), AgentTokens(loaded("dns", DEFAULT_TOKEN).settings.acl, None)
+    await process.start(tokens)
+    await tokens.follow("default", "new")
+    assert stored_facts(process.file).token_slots == ("default",)
+
+
+@pytest.mark.parametrize(("role", "engine"), [("local", None), ("consensus", SimpleNamespace(view=SimpleNamespace(cluster_id="ours")))])
+@in_virtual_time
+async def test_after_gossip_has_lost_its_id_only_a_process_with_a_log_keeps_the_former_one(tmp_path, role, engine):
+    process = Process(tmp_path, role)
+    running = await process.start(engine=engine)
+    process.peer.status.node.id = "new"
+    process.own.link_failures += 1
+    assert await ends(running, 2 * STALE_NAME_S) is (engine is None)
+    assert stored_facts(process.file).identity.id == (NODE.id if engine else "new")
+    assert getattr(process.own, "log_node_id", "") == (NODE.id if engine else "")

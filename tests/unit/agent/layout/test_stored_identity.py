@@ -1,4 +1,4 @@
-"""When a process may start from what gossip has told it before."""
+"""What a process believes of the facts that it has stored."""
 
 from __future__ import annotations
 
@@ -6,34 +6,28 @@ import msgspec
 import pytest
 
 from rostra.agent.config import load
-from rostra.agent.layout.identity_file import usable_facts
 from rostra.agent.layout.identity_rules import NodeFacts
+from rostra.agent.layout.identity_search import stored_facts
 from rostra.common.model.identity import Identity
 
 NODE = Identity("n1", "the-id", "dc1", "10.0.0.1")
-ACL = "-hcl=acl { enabled = true enable_token_persistence = true }"
+FACTS = NodeFacts(NODE, has_log=True)
 LOG = {"consensus/log.mdb": ""}
 
 
 @pytest.mark.parametrize(
-    ("role", "facts", "files", "is_usable"),
+    ("files", "found"),
     [
-        ("dns", {}, {}, True),
-        ("dns", {}, {"stored": '{"identity": '}, False),
-        ("local", {}, {"gossip.lock": "", "node-id": "the-id\n"}, True),
-        ("local", {}, {"gossip.lock": "", "node-id": "another\n"}, False),
-        ("local", {}, {"gossip.lock": ""}, False),
-        ("consensus", {"has_log": True}, LOG, True),
-        ("consensus", {"has_log": True}, {}, False),
-        ("consensus", {}, LOG, False),
-        ("dns", {"token_slots": ("dns",)}, {}, False),
-        ("dns", {"token_slots": ("dns",)}, {"acl-tokens.json": '{"dns": "secret"}'}, True),
+        (LOG, FACTS),
+        ({}, NodeFacts(NODE)),
+        ({"stored": '{"identity": '}, None),
+        (LOG | {"gossip.lock": "", "node-id": "the-id\n"}, FACTS),
+        (LOG | {"gossip.lock": "", "node-id": "another\n"}, None),
+        (LOG | {"gossip.lock": ""}, None),
     ],
 )
-def test_stored_facts_serve_only_with_the_node_id_log_and_tokens_that_they_belong_to(tmp_path, role, facts, files, is_usable):
-    stored = NodeFacts(NODE, **facts)
+def test_stored_facts_count_only_with_the_node_id_and_the_log_that_they_belong_to(tmp_path, files, found):
     (tmp_path / "consensus").mkdir()
-    for name, text in {"stored": msgspec.json.encode(stored).decode(), **files}.items():
+    for name, text in {"stored": msgspec.json.encode(FACTS).decode(), **files}.items():
         (tmp_path / name).write_text(text)
-    settings = load([f"-data-dir={tmp_path}", ACL], {}, role=role).settings
-    assert usable_facts(tmp_path / "stored", settings) == (stored if is_usable else None)
+    assert stored_facts(tmp_path / "stored", load([f"-data-dir={tmp_path}"], {}, role="consensus").settings) == found

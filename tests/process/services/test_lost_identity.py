@@ -1,0 +1,145 @@
+"""Processes with a directory each, while their gossip is down or has lost its own."""
+
+import json
+import shutil
+import signal
+from contextlib import ExitStack
+
+import pytest
+
+from tests.support.ports import Ports, free_port
+from tests.support.waiting import eventually
+
+from ..cluster.split_nodes import Site, join
+from ..harness.defaults import SOON_S, STABLE_LEADER
+from ..harness.deployment import ROLES, Deployment
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+
+TAKEOVER_S = 40
+SECRET = "d1c1a4f0-7d0e-4d8c-9a55-0d6a2c9b7e11"
+ACL = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{SECRET}" agent = "{SECRET}" }} }}'
+
+
+@pytest.fixture
+def site(tmp_path):
+    with ExitStack() as stack:
+        yield Site(tmp_path, stack)
+
+
+def apart(site, folder, name, *flags, roles=ROLES, spans_hosts=True):
+    """Only gossip has the node's name. In a configuration that spans hosts, each process is also given its own address."""
+    ports = Ports.free()
+    doors = {role: f"127.0.0.1:{free_port()}" for role in roles if role not in ("dns", "gateway")}
+
+    def command(role):
+        own = [f"-data-dir={folder / name / role}", *([f"-grpc-addr={doors[role]}"] if role in doors else [])]
+        others = [f"-{other}={door}" for other, door in doors.items() if spans_hosts or (role != "gossip" and other != role)]
+        named = [f"-node={name}"] if role == "gossip" else []
+        return [role, *named, *own, *others, "-bind=127.0.0.1", STABLE_LEADER, *ports.flags(), *flags]
+
+    return site.keep(Deployment(folder / name, name, ports, {role: command(role) for role in roles}))
+
+
+def node_id(node):
+    return node.api.get(f"/v1/catalog/node/{node.node}").json()["Node"]["ID"]
+
+
+def lose_gossip(node):
+    node.running["gossip"].kill()
+    shutil.rmtree(node.folder / "gossip")
+    node.start_one("gossip")
+
+
+def follows_checks(node, server, within_s=SOON_S):
+    """Each call registers a new service."""
+    name = f"web-{free_port()}"
+    service = {"Name": name, "Check": {"TTL": "1h", "Status": "passing"}}
+    eventually(lambda: node.api.put("/v1/agent/service/register", service).is_success, within_s)
+    eventually(lambda: server.dns.addresses(f"{name}.service.consul"), within_s, "the new instance is in DNS")
+    eventually(lambda: node.api.put(f"/v1/agent/check/fail/service:{name}").is_success, SOON_S)
+    eventually(lambda: server.dns.code(f"{name}.service.consul") == "NXDOMAIN", SOON_S, "the failed instance has left DNS")
+
+
+def test_the_checks_of_a_client_go_on_after_its_gossip_has_lost_its_id(site, tmp_path):
+    server = site.agent("server", "-server", "-bootstrap")
+    server.start()
+    client = apart(site, tmp_path, "client", join(server), roles=("gossip", "local", "dns", "gateway"), spans_hosts=False)
+    client.start()
+    former = node_id(client)
+    lose_gossip(client)
+    eventually(lambda: node_id(client) != former, TAKEOVER_S + SOON_S, "the catalog has the new ID")
+    follows_checks(client, server)
+    client.assert_alive()
+
+
+@pytest.mark.parametrize("others", ["run", "start later"])
+@pytest.mark.parametrize("spans_hosts", [True, False], ids=["renamed", "random ID"])
+def test_gossip_gets_the_node_id_back_from_the_raft_log(site, tmp_path, spans_hosts, others):
+    server = apart(site, tmp_path, "first", "-server", "-bootstrap", spans_hosts=spans_hosts)
+    server.start()
+    former = node_id(server)
+    eventually(lambda: '"has_log":true' in (server.folder / "consensus/consensus.identity").read_text(), SOON_S)
+    if spans_hosts:
+        server.kill()
+        server.node, server.commands["gossip"][1] = "second", "-node=second"
+        server.start()
+        stored = [server.folder / role / f"{role}.identity" for role in ROLES[1:]]
+        eventually(lambda: all('"second"' in file.read_text() for file in stored), SOON_S, "each process has stored the name")
+    session = server.api.put("/v1/session/create").json()["ID"]
+    assert server.api.put(f"/v1/kv/lock?acquire={session}").json() is True
+
+    if others == "start later":
+        server.kill()
+    lose_gossip(server)
+    if others == "start later":
+        server.wait_until_live("gossip")
+        server.bring_back("catalog")  # with gossip's new ID
+    server.start(2 * SOON_S)
+    eventually(lambda: (server.folder / "gossip/node-id").read_text().strip() == former, SOON_S, "gossip has the former ID")
+    follows_checks(server, server)
+    assert node_id(server) == former
+    assert others == "start later" or server.api.get("/v1/kv/lock").json()[0]["Session"] == session
+    server.assert_alive()
+
+
+def test_a_gossip_with_another_configured_id_exits_and_the_server_keeps_serving(site, tmp_path):
+    server = apart(site, tmp_path, "server", "-server", "-bootstrap")
+    server.start()
+    former = node_id(server)
+    server.running["gossip"].kill()
+    server.commands["gossip"].append(f"-node-id={SECRET}")
+    assert server.start_one("gossip").wait(SOON_S) == 1
+    assert f"the Raft log belongs to {former}: set node_id to that" in server.running["gossip"].output
+    assert server.api.put("/v1/kv/served").is_success
+
+    server.commands["gossip"][-1] = f"-node-id={former}"
+    server.start()
+    follows_checks(server, server)
+
+
+def test_a_removed_token_does_not_return_while_gossip_is_down(site, tmp_path):
+    server = apart(site, tmp_path, "server", "-server", "-bootstrap", ACL, f'-hcl=acl {{ tokens {{ default = "{SECRET}" }} }}')
+    server.start()
+    eventually(lambda: (server.folder / "gateway/gateway.identity").exists(), SOON_S)
+    assert server.api.put("/v1/agent/token/default", {"Token": ""}).is_success
+    assert server.api.put("/v1/kv/key").status_code == 403
+
+    server.running["gossip"].send(signal.SIGSTOP)
+    server.running["gateway"].kill()
+    server.start_one("gateway").wait_for_line(r"WARN.*(waiting for gossip|starts without it)", 2 * SOON_S)
+    assert "starts without it" not in server.running["gateway"].output
+
+    server.running["gossip"].send(signal.SIGCONT)
+    assert eventually(lambda: server.api.put("/v1/kv/key").status_code, SOON_S) == 403
+
+
+def test_the_process_that_runs_a_leave_forgets_the_cluster_too(site, tmp_path):
+    server = apart(site, tmp_path, "server", "-server", "-bootstrap")
+    server.start()
+    stored = [server.folder / role / f"{role}.identity" for role in ROLES[1:]]
+    eventually(lambda: all(json.loads(file.read_text())["cluster"] for file in stored), SOON_S)
+    server.cli("leave")
+    for process in server.running.values():
+        process.wait(SOON_S)
+    assert [json.loads(file.read_text())["cluster"] for file in stored] == [""] * len(stored)
