@@ -18,7 +18,7 @@ _BYTE_ESCAPES = re.compile(r"\\\\|((?:\\x[89a-fA-F][0-9a-fA-F]|\\[23][0-7]{2})+)
 
 def decode(data: bytes) -> str:
     """The text of a file, with line feeds as line ends. Raises ``ValueError``, which names the invalid byte and what to do."""
-    encoding = _encoding(data)
+    encoding = encoding_of(data)
     try:
         text = data.decode(encoding)
     except UnicodeDecodeError as error:
@@ -54,7 +54,7 @@ def decode_byte_escapes(text: str) -> str:
     return _BYTE_ESCAPES.sub(characters, text)
 
 
-def _encoding(data: bytes) -> str:
+def encoding_of(data: bytes) -> str:
     """The encoding, from the byte-order mark. UTF-16 without a mark has a zero in one of the first two bytes, because these files begin in
     ASCII."""
     for mark, encoding in _MARKS:

@@ -3,7 +3,7 @@
 ``heads``     checks of a request head; ``body_limits`` are those of its body
 ``browsers``  what web pages may request
 ``request``   a parsed request, and the common parameters; ``request_token`` finds its token
-``bodies``    decodes the JSON body of a write
+``bodies``    decodes the JSON body of a write; ``charsets`` converts one that is not UTF-8
 ``render``    answers with JSON; ``encoding`` is JSON as Consul writes it
 ``answer``    an answer, and its bytes; ``compression`` is gzip
 """

@@ -2,11 +2,12 @@
 
 Field names match in any case, with or without underscores. A null field counts as absent; a null in a list or map is an empty value. An
 unknown field is refused by name. Unlike in Consul, nothing may follow the JSON value. Lists and objects are counted before they are
-converted (``rostra.common.model.list_limits``).
+converted (``rostra.common.model.list_limits``). What is not Unicode is replaced in free text, and refused in all other fields.
 """
 
 from __future__ import annotations
 
+import contextlib
 import types
 import typing
 from collections.abc import Mapping, Set
@@ -18,6 +19,7 @@ import msgspec
 from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, Count
 from rostra.errors import BadRequest
 from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.charsets import REPLACEMENT, in_utf8, without_double_bytes
 
 
 class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
@@ -33,6 +35,10 @@ class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
     """Proper names of fields for which null is an empty value, unlike an absent field."""
     max_items: ClassVar[Mapping[str, int]] = {}
     """Lists with a lower limit than the usual one, if this object is the whole body."""
+    free_text: ClassVar[Set[str]] = frozenset()
+    """Fields that are only shown to people, so that an invalid character is no reason to refuse the write."""
+    wrappers: ClassVar[Set[str]] = frozenset()
+    """Keys under which a configuration file has this object."""
 
 
 T = TypeVar("T")
@@ -79,7 +85,7 @@ def _count_items(body: bytes, max_items: Mapping[str, int]) -> None:
                     visit(item, key[:_NAME_LENGTH], max_items.get(_plain(key), MAX_ITEMS))
 
     try:
-        if type(whole := _parsed(body)) in _CONTAINERS:
+        if type(whole := _parsed(body)[0]) in _CONTAINERS:
             visit(whole, "", MAX_ITEMS)
     except BadRequest as error:
         raise HttpError(413, str(error)) from None
@@ -106,28 +112,50 @@ def _decode_usual(body: bytes, kind: type[T]) -> T | None:
     return usual
 
 
-def _parsed(body: bytes) -> Any:
+def _parsed(body: bytes) -> tuple[Any, bool]:
+    """The JSON value, and whether characters were replaced in it."""
     if not body.strip():
         raise _BadBodyError("EOF")
-    try:
-        raw = msgspec.json.decode(body)
+    with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
         body.decode()
+        return msgspec.json.decode(body), False
+    try:
+        text, is_replaced = in_utf8(body)
+        return msgspec.json.decode(text), is_replaced
     except msgspec.DecodeError as error:
-        text = "unexpected EOF" if "truncated" in str(error) else str(error)
-        raise _BadBodyError(text) from None
-    except UnicodeDecodeError:
-        raise _BadBodyError("not UTF-8") from None
-    return raw
+        with contextlib.suppress(msgspec.DecodeError):
+            return msgspec.json.decode(in_utf8(without_double_bytes(body))[0]), True
+        raise _BadBodyError("unexpected EOF" if "truncated" in str(error) else str(error)) from None
 
 
 def _decoded(body: bytes, kind: type[T]) -> T:
-    raw = _parsed(body)
+    raw, is_replaced = _parsed(body)
     if raw is None:
         raw = _zero(kind)
     try:
-        return msgspec.convert(_canonical(raw, kind), kind)
+        decoded = msgspec.convert(_canonical(raw, kind), kind)
     except msgspec.ValidationError as error:
         raise _BadBodyError(str(error).replace(" - at `$.", " at `").replace(" - at `$`", "").replace(" - at `$[", " at `[")) from None
+    if is_replaced:
+        _refuse_replaced(decoded, "")
+    return decoded
+
+
+def _refuse_replaced(value: object, path: str) -> None:
+    """Raises if a replaced character is not in free text: two different names would become one."""
+    if isinstance(value, str):
+        if REPLACEMENT in value:
+            raise _BadBodyError(f"not UTF-8, or half of a surrogate pair, at `{path.removeprefix('.')}`")
+    elif isinstance(value, msgspec.Struct):
+        for attribute, name in zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True):
+            if _plain(name) not in getattr(value, "free_text", ()):
+                _refuse_replaced(getattr(value, attribute), f"{path}.{name}")
+    elif isinstance(value, dict):
+        for item in (*value, *value.values()):
+            _refuse_replaced(item, path)
+    elif isinstance(value, list | tuple):
+        for place, item in enumerate(value):
+            _refuse_replaced(item, f"{path}[{place}]")
 
 
 @lru_cache
@@ -199,6 +227,8 @@ def _object(value: dict[str, object], kind: type[Body]) -> dict[str, object]:
             found[field[0]] = _zero(field[1])
     for key in others if kind.__struct_config__.forbid_unknown_fields else ():
         name, item = _plain(key), value[key]
+        if name in kind.wrappers and type(item) in _CONTAINERS and not found.get("Name"):
+            raise _BadBodyError(f'json: unknown field "{key}": only configuration files have this wrapper; send one definition without it')
         if name in kind.aliases:
             own_name, own_type = fields[kind.aliases[name]]
             if item is not None and not found.get(own_name):

@@ -6,6 +6,7 @@ https://developer.hashicorp.com/consul/api-docs/features/consistency and …/fea
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Final, Self
 from urllib.parse import parse_qs, unquote_to_bytes, urlencode
@@ -30,17 +31,19 @@ READ_PARAMETERS: Final = ("dc", "stale", "consistent", "leader", "max_stale", "i
 _OPTIONS: Final = frozenset({"wait", "index", "stale", "consistent", "cached", "max_stale"})
 """Those that ``read_options`` looks at."""
 _PLACES: Final = frozenset({"partition", "sg", "peer"})
+_NOTE: Final = re.compile(r"(?:^|&)note=[^&]*")
 
 
 class Parameters(frozenset[str]):
     """The names in a query string, and their values. A name may occur several times. Without ``=`` its value is empty. Raises 400 for an
-    invalid percent-escape. It is a set because a request asks about ten times whether it has a name."""
+    invalid percent-escape, except in the ``note`` of a heartbeat. It is a set because a request asks about ten times whether it has a
+    name."""
 
     __slots__ = ("_values",)
     _values: Mapping[str, Sequence[str]]
 
     def __new__(cls, query: str = "") -> Self:
-        if "%" in query and (bad := BAD_ESCAPE.search(query.encode("latin-1"))):
+        if "%" in query and (bad := BAD_ESCAPE.search(_NOTE.sub("", query).encode("latin-1"))):
             raise HttpError(400, f'Bad request: invalid URL escape "{bad[0].decode("latin-1")}" in the query')
         values = _split(query)
         parameters = super().__new__(cls, values)

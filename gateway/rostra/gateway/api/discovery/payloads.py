@@ -100,6 +100,7 @@ class CatalogCheckBody(Body):
 
     unserved: ClassVar = ONE_PLACE | _NO_EXPOSED_PORT
     ignored: ClassVar = _OF_INDEXES
+    free_text: ClassVar = {"notes", "output"}
 
     node: str = ""
     check_id: str = field(name="CheckID", default="")
@@ -181,6 +182,8 @@ class AgentCheckBody(Body):
 
     unserved: ClassVar = ONE_PLACE | _NO_EXPOSED_PORT | {"script": 'give a script as a list, "Args"'}
     ignored: ClassVar = _OF_INDEXES | {"node", "output", "servicename", "servicetags", "type"}
+    free_text: ClassVar = {"notes"}
+    wrappers: ClassVar = {"check", "checks"}
 
     id: str = field(name="ID", default="")
     check_id: str = field(name="CheckID", default="")
@@ -220,6 +223,7 @@ class AgentServiceBody(Body):
     unserved: ClassVar = CatalogServiceBody.unserved
     ignored: ClassVar = CatalogServiceBody.ignored
     max_items: ClassVar = {"checks": MAX_LOCAL_CHECKS}
+    wrappers: ClassVar = {"service", "services"}
 
     kind: str = ""
     id: str = field(name="ID", default="")
@@ -245,6 +249,7 @@ class TtlBody(Body):
     """``PUT /v1/agent/check/update/ID``."""
 
     unserved: ClassVar = ONE_PLACE
+    free_text: ClassVar = {"output"}
 
     status: str = ""
     output: str = ""
