@@ -9,7 +9,9 @@ A library such as httpx takes nine times as much processor time for each new con
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
+import zlib
 from collections.abc import Callable, Iterable
 from typing import Final
 
@@ -17,12 +19,13 @@ import httptools
 from msgspec import Struct, field
 
 from rostra.common.text_files import utf8_or_latin1
-from rostra.connecting.streams import write_if_open
+from rostra.connecting.streams import hang_up, write_if_open
 
 MAX_HEAD: Final = 1 << 20
 """Most bytes of a head, as in Go's client."""
-MAX_BODY: Final = 1 << 20
-"""No more of a body is read after this many bytes: the status is already known, and a body may be endless."""
+MAX_BODY: Final = 64 << 20
+"""No more of a body is read or decompressed after this many bytes, because it may be endless. It is far above the size of real pages:
+a server logs errors if its client hangs up early."""
 CHUNK: Final = 65_536
 SHOWN: Final = 80
 """Bytes of an answer that is not HTTP in the error text."""
@@ -32,6 +35,7 @@ WITHOUT_BODY: Final = frozenset({101, 204, 304})
 REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
 FRAMING: Final = frozenset({"content-length", "transfer-encoding"})
 """The headers that say where a body ends."""
+GZIP: Final = frozenset({"gzip", "x-gzip"})
 
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d[\d.]*[ \t]+((\d{3})(?!\S).*)")
 _END_OF_HEAD: Final = re.compile(rb"\n\r?\n")
@@ -102,17 +106,24 @@ async def exchange(
     *,
     limit: int | None = MAX_BODY,
     wants_body: Callable[[], bool] = lambda: True,
+    discard_s: float = 0.0,
+    decompresses: bool = False,
 ) -> None:
-    """Sends the request, reads into ``response``, and closes the connection. ``wants_body`` is asked after the head. Raises
-    ``ExchangeError`` and ``OSError`` only until the head is read."""
+    """Sends the request, reads into ``response``, and closes the connection. ``wants_body`` is asked after the head; an unwanted body is
+    read and discarded for up to ``discard_s``. Raises ``ExchangeError`` and ``OSError`` only until the head is read."""
     reader, writer = streams
     try:
         write_if_open(writer, request)
         received = await _read_head(reader, response)
         if wants_body():
-            await _read_body(reader, response, received, limit)
+            is_gzip = decompresses and response.headers.get("content-encoding", "").lower() in GZIP
+            await _read_body(reader, response, received, limit, _Gunzip(response.tail) if is_gzip else None)
+        elif discard_s:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(discard_s):
+                    await _read_body(reader, Response(Tail(1), response.status, headers=response.headers), received, limit, None)
     finally:
-        writer.transport.abort()
+        await hang_up(writer)
 
 
 async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
@@ -144,18 +155,21 @@ async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
             raise ExchangeError(f"the head of the response is longer than {MAX_HEAD} bytes")
 
 
-async def _read_body(reader: asyncio.StreamReader, response: Response, received: bytes, limit: int | None) -> None:
+async def _read_body(reader: asyncio.StreamReader, response: Response, received: bytes, limit: int | None, gunzip: _Gunzip | None) -> None:
     """Writes the body to ``response.tail``, starting with the bytes ``received`` with the head. Stops at the end of the body or the
     connection, at the first coding error, or after a little more than ``limit`` bytes."""
     if response.status in WITHOUT_BODY:
         response.is_complete = response.status != 101  # after it, another protocol begins
         return
-    parser = httptools.HttpResponseParser(_Collector(response))
+    sink = gunzip or response.tail
+    parser = httptools.HttpResponseParser(_Collector(response, sink))
     data = _strict_head(response.headers) + received
     try:
         while data:
             parser.feed_data(data)
-            if response.is_complete or (limit is not None and response.tail.total > limit):
+            if gunzip is not None:
+                await gunzip.flush()
+            if response.is_complete or (limit is not None and sink.total > limit):
                 return
             data = await reader.read(CHUNK)
         response.is_complete = FRAMING.isdisjoint(response.headers)  # only a body without a length ends with the connection
@@ -191,15 +205,49 @@ def _malformed(received: bytes) -> ExchangeError:
     return NotHttp(f'malformed HTTP response "{line.decode("latin-1").encode("unicode_escape").decode()}"')
 
 
+class _Gunzip:
+    """Decompresses a body into ``tail``. Drops the rest after an error, and after ``MAX_BODY`` bytes of output: a kilobyte of gzip can hold
+    a megabyte. ``total`` counts the compressed bytes."""
+
+    def __init__(self, tail: Tail) -> None:
+        self.total = 0
+        self._tail = tail
+        self._waiting = bytearray()
+        self._member = zlib.decompressobj(zlib.MAX_WBITS | 16)
+        self._is_corrupt = False
+
+    def write(self, data: bytes) -> None:
+        self.total += len(data)
+        self._waiting += data
+
+    async def flush(self) -> None:
+        """Decompresses what was written, one chunk in each turn of the event loop."""
+        data, self._waiting = bytes(self._waiting), bytearray()
+        while not self._is_corrupt and self._tail.total < MAX_BODY:
+            if self._member.eof:  # another member may follow (RFC 1952 section 2.2)
+                self._member = zlib.decompressobj(zlib.MAX_WBITS | 16)
+            try:
+                output = self._member.decompress(data, CHUNK)
+            except zlib.error:
+                self._is_corrupt = True
+                return
+            self._tail.write(output)
+            data = self._member.unused_data or self._member.unconsumed_tail
+            if not data and len(output) < CHUNK:
+                return
+            await asyncio.sleep(0)
+
+
 class _Collector:
     """Receives the callbacks of httptools."""
 
-    def __init__(self, response: Response) -> None:
+    def __init__(self, response: Response, sink: Tail | _Gunzip) -> None:
         self._response = response
+        self._sink = sink
 
     def on_body(self, body: bytes) -> None:
         if not self._response.is_complete:
-            self._response.tail.write(body)
+            self._sink.write(body)
 
     def on_message_complete(self) -> None:
         self._response.is_complete = True

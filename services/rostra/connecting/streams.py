@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from ipaddress import ip_address
@@ -53,6 +54,18 @@ def write_if_open(writer: asyncio.StreamWriter, data: bytes) -> None:
     """Drops the data if the connection is lost, where uvloop would raise ``RuntimeError``. The next read or drain reports the loss."""
     if not writer.transport.is_closing():
         writer.write(data)
+
+
+async def hang_up(writer: asyncio.StreamWriter) -> None:
+    """Closes the connection without waiting for the peer. TLS is ended properly first, because servers log an error otherwise."""
+    transport = writer.transport
+    try:
+        if not transport.is_closing() and transport.get_extra_info("ssl_object") is not None:
+            transport.close()
+            await asyncio.sleep(0)  # uvloop sends at the end of a turn
+    finally:
+        with contextlib.suppress(AttributeError):  # asyncio of Python 3.11.2, if a TLS transport was closed twice
+            transport.abort()
 
 
 def _kept_alive(streams: Streams) -> Streams:

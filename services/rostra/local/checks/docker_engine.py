@@ -17,7 +17,7 @@ import msgspec
 
 from rostra.common.client_tls import client_context
 from rostra.common.disk_threads import on_disk
-from rostra.common.http_exchange import MAX_BODY, Response, Tail, exchange, request_bytes
+from rostra.common.http_exchange import Response, Tail, exchange, request_bytes
 from rostra.connecting.streams import Streams
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
 
@@ -41,7 +41,7 @@ class DockerEngine:
         """Returns the status and the JSON object of the answer; the object is empty if the answer has none. Raises ``DialError``,
         ``ExchangeError`` and ``OSError``."""
         tail = Tail(ANSWER_MAX)
-        status = await self.stream(method, path, body, tail, limit=MAX_BODY)
+        status = await self.stream(method, path, body, tail, limit=ANSWER_MAX)
         try:
             answer = msgspec.json.decode(tail.text or "{}")
         except msgspec.DecodeError:

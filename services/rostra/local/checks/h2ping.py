@@ -7,7 +7,7 @@ import struct
 from typing import Final
 
 from rostra.common.model.catalog import CheckDefinition
-from rostra.connecting.streams import write_if_open
+from rostra.connecting.streams import hang_up, write_if_open
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason, split_address
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
 
@@ -38,7 +38,7 @@ class H2PingCheck:
                 try:
                     problem = await _ping(reader, writer)
                 finally:
-                    writer.transport.abort()
+                    await hang_up(writer)
         except DialError as error:
             problem = str(error)
         except TimeoutError:

@@ -1,7 +1,8 @@
 """HTTP check: 2xx is passing, 429 a warning, anything else critical. Redirects are followed unless ``disable_redirects`` is set.
 
 Only the head of the response decides the status. If the body is incomplete or hangs, the output has the part that arrived, as in Consul.
-The output is for everybody who may read the service, so it has no credentials of the URL.
+The output is for everybody who may read the service, so it has no credentials of the URL. Bodies are read even if nobody sees them,
+because a server logs errors if its client hangs up early.
 """
 
 from __future__ import annotations
@@ -24,6 +25,8 @@ DEFAULT_HEADERS: Final = {"User-Agent": "Consul Health Check", "Accept": "text/p
 """The user agent is Consul's, because filters of access logs and rules of web servers compare the whole text."""
 PORTS: Final = {"http": 80, "https": 443}
 FOR_ONE_HOST: Final = frozenset({"host", "authorization", "cookie", "www-authenticate"})
+NOT_WITH_GZIP: Final = frozenset({"accept-encoding", "range"})
+"""A request with one of these headers does not ask for gzip, as in Consul."""
 TOO_MANY_REQUESTS: Final = 429
 BRACKETED_IPV4: Final = re.compile(r"^(\w+://(?:[^/?#]*@)?)\[(\d+(?:\.\d+){3})\](?=[:/?#]|$)")
 """Fabio writes the URL of its own check in this way. Consul accepts it, and ``urlsplit`` does not."""
@@ -45,6 +48,8 @@ class HttpCheck:
         self._timeout_s = definition.timeout_s or DEFAULT_TIMEOUT_S
         self._dialer = dialer
         self._limit = output_max_size
+        self._asked_url = self._url
+        """The URL of the last request, which differs after a redirect."""
 
     async def run(self) -> Outcome:
         response = Response(Tail(self._limit))
@@ -61,26 +66,33 @@ class HttpCheck:
         except OSError as error:
             return self._failed(f"read: {reason(error)}")
         except ValueError as error:
-            why = error if self._shown_url == self._url else "invalid URL"  # the error may quote a part of the password
-            return critical(f'parse "{self._shown_url}": {why}')
+            why = error if self._failed_url == self._asked_url else "invalid URL"  # the error may quote a part of the password
+            return critical(f'parse "{self._failed_url}": {why}')
         output = f"HTTP {self._method} {self._shown_url}: {response.status_line}"
         if not self._dialer.is_restricted:
             output += f" Output: {response.tail.text}"
         return Outcome(status_of(response.status), output)
 
+    @property
+    def _failed_url(self) -> str:
+        """The URL for an error. That of a redirect is a part of an answer, which a restricted check must not quote."""
+        return self._shown_url if self._dialer.is_restricted else shown_url(self._asked_url)
+
     def _failed(self, why: str) -> Outcome:
-        return critical(f'{self._method.capitalize()} "{self._shown_url}": {why}')
+        return critical(f'{self._method.capitalize()} "{self._failed_url}": {why}')
 
     async def _follow(self, url: str, response: Response) -> Response:
         """Sends the request and follows redirects. ``response`` always has the last response, even if it is incomplete."""
         method, body = self._method, self._body
         for _ in range(MAX_REDIRECTS):
+            self._asked_url = url
             await self._ask(method, url, body, response)
             if not self._is_followed(response):
                 return response
             if "location" not in response.headers:
                 raise ExchangeError(f"{response.status} response missing Location header")
-            url = urljoin(url, response.headers["location"])
+            self._asked_url = response.headers["location"]
+            url = urljoin(url, self._asked_url)
             if response.status not in (307, 308) and method != "HEAD":
                 method, body = "GET", b""
             response.head_done = False
@@ -94,10 +106,19 @@ class HttpCheck:
             raise ExchangeError("http: no Host in request URL")
         tls = self._tls if parts.scheme == "https" else None
         fields = _headers(parts, self._headers, is_first_host=_host_of(parts) == _host_of(urlsplit(self._url)))
+        if method != "HEAD" and NOT_WITH_GZIP.isdisjoint(name.lower() for name, _ in fields):
+            fields.append(("Accept-Encoding", "gzip"))
         request = request_bytes(method, _target(parts), fields, body)
         streams = await self._dialer.connect(parts.hostname or "localhost", parts.port or PORTS[parts.scheme], tls)
-        shows_body = method != "HEAD" and not self._dialer.is_restricted
-        await exchange(streams, request, response, wants_body=lambda: shows_body and not self._is_followed(response))
+        has_body = method != "HEAD"
+        await exchange(
+            streams,
+            request,
+            response,
+            wants_body=lambda: has_body and not self._is_followed(response),
+            discard_s=self._timeout_s / 2 / MAX_REDIRECTS if has_body else 0.0,  # bodies of redirects leave half of the time
+            decompresses=not self._dialer.is_restricted,
+        )
 
     def _is_followed(self, response: Response) -> bool:
         if response.status not in REDIRECTS:

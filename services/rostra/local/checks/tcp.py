@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from rostra.common.model.catalog import CheckDefinition
+from rostra.connecting.streams import hang_up
 from rostra.local.checks.dialing import Dialer, DialError, Tls, split_address
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
 
@@ -26,5 +27,5 @@ class TcpCheck:
             return critical(str(error))
         except TimeoutError:
             return critical(f"dial tcp {self._address}: i/o timeout")
-        writer.transport.abort()
+        await hang_up(writer)
         return passing(f"TCP connect {self._address}: Success")

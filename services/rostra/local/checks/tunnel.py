@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from rostra.common.system import temporary_socket
-from rostra.connecting.streams import Streams, write_if_open
+from rostra.connecting.streams import Streams, hang_up, write_if_open
 
 CHUNK: Final = 65_536
 
@@ -31,8 +31,7 @@ async def tunnel(remote: Streams) -> AsyncIterator[str]:
         finally:
             relay.cancel()
             await asyncio.wait([relay])
-            with contextlib.suppress(AttributeError):  # asyncio of Python 3.11.2, if a TLS transport was closed twice
-                remote[1].transport.abort()
+            await hang_up(remote[1])
 
 
 async def _relay(listener: socket.socket, remote: Streams) -> None:
