@@ -36,7 +36,7 @@ def set_agent_limits() -> None:
         _open_files = soft, hard
 
 
-def start_program(args: Sequence[str], **options: Any) -> subprocess.Popen[bytes]:
+def start_program(args: Sequence[str | bytes], **options: Any) -> subprocess.Popen[bytes]:
     """``subprocess.Popen`` with the umask and the limit that the agent was started with.
 
     A child inherits the current limit, so the agent lowers its own limit during the start. This is harmless if the last ``SPARE_FILES``

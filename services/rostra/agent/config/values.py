@@ -17,7 +17,7 @@ from rostra.agent.config.key import Key, Kind, Value
 from rostra.common.durations import format_duration, parse_duration
 from rostra.common.listening import PATH_MAX, UNIX
 from rostra.common.model.secret import is_secret
-from rostra.common.programs.look_ups import is_look_up, read_look_up
+from rostra.common.programs.look_ups import LookUp, is_look_up, read_look_up
 from rostra.hidden import shown_url, without_credentials
 
 ALL_ROLES = ("gossip", "consensus", "catalog", "dns", "gateway", "local")
@@ -87,7 +87,7 @@ def from_text(key: Key, text: str) -> Value:
         case Kind.HOSTS if key.path == "servers":
             return list_from_text(key, text)
         case Kind.STRINGS | Kind.HOSTS | Kind.NETWORKS:
-            return _check(key, [text])
+            return _typed(_check(key, [text]))
         case Kind.ROLES | Kind.TARGETS:
             return _check(key, [part.strip() for part in text.split(",") if part.strip()])
         case Kind.MAP:
@@ -105,10 +105,18 @@ def list_from_text(key: Key, text: str) -> Value:
     if key.kind is Kind.HOSTS and (found := re.search(r"(^|,)\s*[\w.-]+\s*=", text)):  # a look-up takes the rest, with its commas
         parts = [*text[: found.start()].split(","), text[found.end(1) :]]
     if key.kind in (Kind.STRINGS, Kind.HOSTS, Kind.NETWORKS):
-        return _check(key, parts)
+        return _typed(_check(key, parts))
     if key.kind is Kind.MAP:
         return {name: value for part in parts for name, value in from_text(key, part).items()}
     return from_text(key, text)
+
+
+def _typed(value: Value) -> Value:
+    """Marks the look-ups in a list, so that their commands get the bytes of the flag or the variable."""
+    for item in value if isinstance(value, tuple) else ():
+        if isinstance(item, LookUp):
+            item.is_typed = True
+    return value
 
 
 def from_document(key: Key, value: Any) -> Value:

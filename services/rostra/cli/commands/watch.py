@@ -7,6 +7,7 @@ input, and ``CONSUL_INDEX`` in its environment.
 from __future__ import annotations
 
 import json
+import os
 import signal
 import subprocess
 import time
@@ -49,6 +50,8 @@ def run(arguments: Sequence[str]) -> int:
     parser.switch("shell", "Run the program in a shell ($SHELL, or /bin/sh).", default=True)
     options = parser.parse(arguments)
     given = {name: value for name in Watched._fields[1:] if (value := getattr(options, name))}
+    for name in given.keys() & {"key", "prefix"}:  # a key is the bytes that were typed, as for rostra kv
+        given[name] = os.fsencode(given[name]).decode(errors="surrogateescape")
     follower = Follower(Watched(options.type, **given), RETRY_S, RETRY_MAX_S)
     api = Api(options, prints_lists=True)
     api.get("/v1/agent/self", "querying Consul agent", dict)

@@ -42,17 +42,20 @@ _BEGINNING: Final = re.compile(r"\s*[\w.-]+\s*=")
 
 
 class LookUp(str):
-    """A checked entry. As a string it is safe to show. ``args`` is the command of ``exec=``; ``pairs`` has the keys of a provider."""
+    """A checked entry. As a string it is safe to show. ``args`` is the command of ``exec=``; ``pairs`` has the keys of a provider.
+    ``is_typed``: it is from a flag or a variable, so its text was decoded with the locale."""
 
-    __slots__ = ("args", "pairs", "provider")
+    __slots__ = ("args", "is_typed", "pairs", "provider")
 
     provider: str
     args: tuple[str, ...]
     pairs: Mapping[str, str]
+    is_typed: bool
 
     def __new__(cls, provider: str, args: tuple[str, ...] = (), pairs: Mapping[str, str] | None = None) -> Self:
         self = super().__new__(cls, f"{EXEC}={args[0]} {HIDDEN}" if args else f"provider={provider} {HIDDEN}")
         self.provider, self.args, self.pairs = provider, args, pairs or {}
+        self.is_typed = False
         return self
 
     def __eq__(self, other: object) -> bool:

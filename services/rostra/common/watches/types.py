@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 from urllib.parse import quote
@@ -54,7 +53,7 @@ def _required(watched: Watched, parameter: str) -> str:
 
 
 def _path_of_key(watched: Watched, parameter: str) -> str:
-    return "/v1/kv/" + quote(os.fsencode(_required(watched, parameter).removeprefix("/")))
+    return "/v1/kv/" + quote(_required(watched, parameter).removeprefix("/"), errors="surrogateescape")
 
 
 def _health(what: str, name: str) -> str:

@@ -374,3 +374,8 @@ async def test_the_tls_settings_of_the_agent_do_not_apply_to_the_engine(
         monkeypatch.setenv("DOCKER_CERT_PATH", str(tmp_path))
         check = DockerCheck(CheckDefinition(docker_container_id="0", args=("a", "b c")), Dialer(own), 4096)
         assert await check.run() == Outcome(PASSING, "out\nerr\n")
+
+
+async def test_half_a_character_in_an_argument_is_replaced() -> None:
+    outcome = await ScriptCheck(CheckDefinition(args=("printf", "\ud800 \udcc3\udca9")), 100).run()
+    assert outcome.output == "\ufffd é"
