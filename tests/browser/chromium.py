@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from playwright.sync_api import Browser, sync_playwright
@@ -24,9 +24,9 @@ def find_browser() -> str | None:
 
 
 @contextmanager
-def chromium(program: str, *hosts: str) -> Iterator[Browser]:
-    """A browser with a new profile, for which no names and addresses exist but ``hosts``."""
-    rules = ", ".join(["MAP * ~NOTFOUND", *(f"EXCLUDE {host}" for host in hosts)])
+def chromium(program: str, *hosts: str, names: Sequence[str] = ()) -> Iterator[Browser]:
+    """A browser with a new profile, for which no names and addresses exist but ``hosts``, and ``names`` for the first of them."""
+    rules = ", ".join([*(f"MAP {name} {hosts[0]}" for name in names), "MAP * ~NOTFOUND", *(f"EXCLUDE {host}" for host in hosts)])
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=[*FLAGS, f"--host-resolver-rules={rules}"])
         try:

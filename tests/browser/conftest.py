@@ -22,6 +22,8 @@ HOST = "127.36.0.1"
 SITE_HOSTS = ("127.0.33.1", "127.0.33.2")
 UP_HOST = "127.0.0.4"
 """Of the first client of ``rostra up -servers 3``."""
+OTHER_SITE, REBOUND, SHORT_NAME = "other.test", "rebound.test", "n1"
+"""Names that the browser maps to ``HOST``."""
 SOON_S = 5.0
 PATIENT = "-hcl=gossip_lan { suspicion_mult = 100 }"
 """A silent member fails after 10 s. By default, a dev agent declares it failed after 0.4 s."""
@@ -48,7 +50,7 @@ def browser() -> Iterator[Browser]:
     if program is None:
         pytest.skip("needs chromium on PATH, or ROSTRA_BROWSER")
     expect.set_options(timeout=stretched(SOON_S) * 1000)
-    with chromium(program, HOST, UP_HOST, *SITE_HOSTS) as started:
+    with chromium(program, HOST, UP_HOST, *SITE_HOSTS, names=(OTHER_SITE, REBOUND, SHORT_NAME)) as started:
         yield started
 
 

@@ -6,6 +6,7 @@ first matching row applies::
 
     a request                                                             may read  may write
     without Origin, Sec-Fetch-Site and Accept-Language: from a program    yes       yes
+    without the first two, and neither GET nor HEAD: from a program       yes       yes
     from a page, or to a host, of http_config.web_origins                 yes       yes
     with "Sec-Fetch-Site: same-origin", or "none"                         yes       yes
     with another Sec-Fetch-Site: the browser hides the answer             yes       no
@@ -13,7 +14,9 @@ first matching row applies::
     without Origin, or with one that has the host and port of Host        yes       yes
     with another Origin, or "null"                                        yes       no
 
-With ``ui_config.read_only``, only programs may write. Pages may still log in and out, because reading needs a token too.
+Browsers send ``Origin`` with all methods but GET and HEAD (https://fetch.spec.whatwg.org/#origin-header), and some HTTP libraries send
+``Accept-Language``. With ``ui_config.read_only``, only the first row may write. Pages may still log in and out, because reading needs a
+token too.
 
 Browsers send ``Sec-Fetch-Site`` (https://www.w3.org/TR/fetch-metadata) only if the name is proven, by a certificate or as localhost, and
 pages cannot set it. ``Forwarded`` and ``X-Forwarded-Host`` are ignored, because pages can set them.
@@ -27,6 +30,8 @@ from typing import Final
 
 SETTING: Final = "http_config.web_origins"
 READ_ONLY: Final = "ui_config.read_only"
+FOR_PROGRAMS: Final = ". A client that is not a browser can omit the header Accept-Language"
+_WITHOUT_ORIGIN: Final = frozenset({"GET", "HEAD"})
 _DEFAULT_PORTS: Final = {"http": ":80", "https": ":443"}
 
 
@@ -50,17 +55,21 @@ class WebPages:
         self._origins = frozenset(map(_normalized, origins))
         self._hosts = frozenset(_host(origin.partition("://")[2]) for origin in self._origins)
 
-    def refusal(self, headers: Mapping[str, str], *, writes: bool, is_tls: bool, is_login: bool = False) -> str:
+    def refusal(self, headers: Mapping[str, str], *, writes: bool, is_tls: bool, is_login: bool = False, method: str = "GET") -> str:
         """The reason to refuse the request, or an empty string. With ``is_tls`` the browser has checked the name."""
         if not is_from_browser(headers):
             return ""
-        if writes and self.read_only and not is_login:
-            return f"Writes from web pages are refused, because {READ_ONLY} is set"
         origin, host, site = headers.get("origin"), headers.get("host", "").lower(), headers.get("sec-fetch-site")
+        may_be_program = origin is None and site is None
+        advice = FOR_PROGRAMS if may_be_program else ""
+        if writes and self.read_only and not is_login:
+            return f"Writes from web pages are refused, because {READ_ONLY} is set{advice}"
+        if may_be_program and method not in _WITHOUT_ORIGIN:
+            return ""
         if _host(host) in self._hosts if origin is None else _normalized(origin) in self._origins:
             return ""
         if site is None and not is_tls and not self._is_own(_host(host)):
-            return f'Web pages of "{_host(host)}" are refused: if it is a name of this agent, add its origin to {SETTING}'
+            return f'Web pages of "{_host(host)}" are refused: if it is a name of this agent, add its origin to {SETTING}{advice}'
         if not writes or (origin != "null" and (site in ("same-origin", "none") if site is not None else _is_of(origin, host))):
             return ""
         return f"Writes from web pages of another origin are refused; {SETTING} lists the allowed origins"

@@ -40,7 +40,7 @@ class Rules:
         writes = method not in READING_METHODS
         if writes and self._writers and not self._may_write(client):
             return Answer(403, (TEXT, VARY))
-        reason = self.pages.refusal(headers, writes=writes and not is_question, is_tls=is_tls, is_login=path in LOGIN_PATHS)
+        reason = self.pages.refusal(headers, writes=writes and not is_question, is_tls=is_tls, is_login=path in LOGIN_PATHS, method=method)
         return text_answer(403, reason) if reason else None
 
     def is_blocked(self, path: str) -> bool:

@@ -91,3 +91,13 @@ async def test_listed_pages_may_ask_and_a_reload_lists_others() -> None:
     world.role.reload(Limits(), ("http://other.example",), read_only=False)
     assert await ask(world, "PUT", "/v1/catalog/register", page, body) == 403
     await world.stop()
+
+
+async def test_a_program_that_sends_accept_language_may_write_and_is_told_how_to_read(world: World) -> None:
+    assert await ask(world, "PUT", "/v1/catalog/register", REBOUND, b'{"Node":"x","Address":"192.0.2.1"}') == 200
+    assert await ask(world, "DELETE", "/v1/kv/a", REBOUND) == 200
+    assert await ask(world, "DELETE", "/v1/kv/a", {**REBOUND, "Sec-Fetch-Site": "cross-site"}) == 403
+    assert await ask(world, "GET", "/v1/kv/a", REBOUND) == 403
+    headers = {"host": "consul.corp.example", **BROWSER}
+    assert "omit the header Accept-Language" in PAGES.refusal(headers, writes=False, is_tls=False)
+    assert "Accept-Language" not in PAGES.refusal({**headers, "origin": "null"}, writes=False, is_tls=False)
