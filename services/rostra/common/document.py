@@ -19,6 +19,7 @@ from rostra.common.text_files import decode_byte_escapes
 from rostra.hidden import HIDDEN, SECRET_NAME
 
 DEPTH_MAX = 32
+NO_COMMENTS = "JSON has no comments"
 _DIGITS_MAX = 20  # more than 64 bits, so out of every range; Python refuses to convert thousands of digits
 _TOKEN = re.compile(
     r"""(?P<space>(?:[ \t\r\n]+|\#[^\n]*|//[^\n]*|/\*.*?\*/)++)
@@ -29,6 +30,7 @@ _TOKEN = re.compile(
       |(?P<mark>[{}\[\],=:])""",
     re.VERBOSE | re.DOTALL,
 )
+_STRING_OR_COMMENT = re.compile(r'"(?:[^"\\\n]|\\[^\n])*+"?|(?P<comment>#[^\n]*|//[^\n]*|/\*.*?\*/)|/\*.*', re.DOTALL)
 _ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|x([0-9a-fA-F]{2})|([0-7]{3})|(.))")
 _ESCAPED = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\", '"': '"', "/": "/"}
 _WORDS = {"true": True, "false": False, "null": None}
@@ -81,7 +83,7 @@ class SyntaxProblem(Exception):
         self.line, self.column = line, column
 
 
-def read_json(text: str) -> Table:
+def read_json(text: str, *, about_comments: str = f"{NO_COMMENTS}, HCL has: name the file .hcl") -> Table:
     """Parses ``text``, which must be a JSON object. An empty text or ``null`` gives an empty table."""
     if text.strip() in ("", "null"):
         return Table(())
@@ -94,7 +96,7 @@ def read_json(text: str) -> Table:
         if not isinstance(json.loads(text, parse_constant=refuse, parse_int=float), dict):
             raise SyntaxProblem("expected an object", 1, 1)
     except json.JSONDecodeError as error:
-        offset, message = _what_json_lacks(text, error, about_comments="JSON has no comments, HCL has: name the file .hcl")
+        offset, message = _what_json_lacks(text, error, about_comments=about_comments)
         raise SyntaxProblem(message, text.count("\n", 0, offset) + 1, offset - text.rfind("\n", 0, offset)) from None
     except RecursionError:
         raise SyntaxProblem(f"nested deeper than {DEPTH_MAX} levels", 1, 1) from None
@@ -108,7 +110,7 @@ def plain_json(text: str) -> Any:
     try:
         return json.loads(text)
     except json.JSONDecodeError as error:
-        offset, message = _what_json_lacks(text, error, about_comments="JSON has no comments")
+        offset, message = _what_json_lacks(text, error, about_comments=NO_COMMENTS)
         line, column = text.count("\n", 0, offset) + 1, offset - text.rfind("\n", 0, offset)
         raise ValueError(f"line {line}, column {column}: {message}") from None
     except RecursionError:
@@ -128,10 +130,21 @@ def _what_json_lacks(text: str, error: json.JSONDecodeError, *, about_comments: 
 
 
 def read_hcl(text: str) -> Table:
-    """Parses ``text``, which is HCL or JSON. Consul too accepts JSON as HCL."""
-    if text.lstrip().startswith("{"):
-        return read_json(text)
+    """Parses ``text``, which is HCL or JSON. Consul too accepts JSON as HCL, but without comments."""
+    first = _TOKEN.match(text)
+    if text[first.end() if first and first["space"] else 0 :].lstrip().startswith("{"):
+        return read_json(_STRING_OR_COMMENT.sub(_blank_comment, text), about_comments="this comment has no end: expected */")
+    return read_blocks(text)
+
+
+def read_blocks(text: str) -> Table:
+    """Parses ``text``, which is HCL and not JSON."""
     return _Reader(text, is_json=False).table("", depth=0)
+
+
+def _blank_comment(found: re.Match[str]) -> str:
+    """Keeps the lines and columns of what follows."""
+    return re.sub(r"[^\n]", " ", found[0]) if found["comment"] else found[0]
 
 
 class _Reader:

@@ -20,7 +20,7 @@ from typing import Final, NoReturn
 from msgspec import Struct
 
 from rostra.common.access.levels import NAMED, WHOLE, Level, Resource
-from rostra.common.document import Node, SyntaxProblem, Table, read_hcl
+from rostra.common.document import NO_COMMENTS, Node, SyntaxProblem, Table, read_blocks, read_json
 from rostra.errors import BadRequest
 
 MAX_LENGTH: Final = 1 << 17
@@ -68,7 +68,8 @@ def read_rules(text: str) -> Rules:
     if len(text) > MAX_LENGTH:
         raise BadRequest(f"Failed to parse ACL rules: the text is longer than {MAX_LENGTH} characters", field="Rules")
     try:
-        table = read_hcl(_strict_json(text) if text.lstrip().startswith("{") else text)
+        # Not ``read_hcl``: a server of an earlier version could not read JSON with comments, and would take all rights from its tokens.
+        table = read_json(_strict_json(text), about_comments=NO_COMMENTS) if text.lstrip().startswith("{") else read_blocks(text)
     except SyntaxProblem as problem:
         raise BadRequest(
             f"Failed to parse ACL rules: At {problem.line}:{problem.column}: {_printable(str(problem))}", field="Rules"

@@ -147,3 +147,10 @@ def test_no_text_breaks_the_reader(text: str) -> None:
     for read in (read_hcl, read_json):
         with contextlib.suppress(SyntaxProblem):
             read(text)
+
+
+def test_json_with_comments_is_read_once_it_is_named_hcl() -> None:
+    table = read_hcl('// "first\n{ /* a\nb */ "url": "http://a/#b/*\\"//", # c\n "port": 1 } // last')
+    assert [(name, node.value, node.line) for name, node in table.entries] == [("url", 'http://a/#b/*"//', 3), ("port", 1, 4)]
+    with pytest.raises(SyntaxProblem, match=r"^this comment has no end"):
+        read_hcl("{ /* a // b }")

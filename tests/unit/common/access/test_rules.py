@@ -163,3 +163,11 @@ def test_no_text_breaks_the_reader(text: str) -> None:
 
 def test_a_rule_with_a_long_name_is_shown_shortened():
     assert str(Rule(Resource.KEY, "x" * 1000, False, Level.READ)).endswith('x..." { policy = "read" }')
+
+
+def test_json_rules_have_no_comments_and_no_file_to_rename() -> None:
+    """A server of an earlier version could not read them."""
+    with pytest.raises(BadRequest, match=r"JSON has no comments$"):
+        read_rules('{/* all */ "operator": "read"}')
+    with pytest.raises(BadRequest):
+        read_rules('// all\n{"operator": "read"}')
