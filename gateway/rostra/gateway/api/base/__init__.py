@@ -5,5 +5,6 @@
 ``subject``             the base of the classes whose methods are endpoints
 ``upstreams``           interfaces of the services that the endpoints call
 ``commands``            endpoints whose work is one command; ``refusals`` has the status if the catalog refuses it
+``last_results``        ``?cached`` while no server answers
 ``remote_datacenters``  ``?dc=``
 """

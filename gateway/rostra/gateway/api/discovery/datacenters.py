@@ -6,20 +6,24 @@ https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
+from rostra.common.model.consistency import Contact
+from rostra.gateway.api.base.last_results import LastResults, Rendered
 from rostra.gateway.api.base.rights import NO_RIGHTS
 from rostra.gateway.api.base.route import Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.request import Request, check_read_parameters
-
-CACHED: Final = ((b"X-Cache", b"HIT"), (b"Age", b"0"))
-"""Headers for ``?cached``. The list is always kept up to date, like Consul's cache."""
+from rostra.views.callers import EVERYBODY
 
 
 class DatacenterReads(Subject):
     """The one endpoint."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._last_results = LastResults(context.backends)
 
     def routes(self) -> Sequence[Route]:
         return [
@@ -29,4 +33,10 @@ class DatacenterReads(Subject):
 
     async def datacenters(self, request: Request) -> Answer:
         """The list from a server, because a client agent is not in the WAN pool."""
-        return self._json(request, list(await self._backends.datacenters.list()), CACHED if "cached" in request.parameters else ())
+        if "cached" not in request.parameters:
+            return self._encoded(request, (await self._list()).body)
+        result = await self._last_results.read(request.acting("", EVERYBODY), (), self._list)  # the list is the same for all tokens
+        return self._encoded(request, result.body, result.cache_headers)
+
+    async def _list(self) -> Rendered:
+        return Rendered(encode_json(list(await self._backends.datacenters.list())), Contact())

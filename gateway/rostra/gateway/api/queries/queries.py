@@ -15,10 +15,11 @@ from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.rpc.status import http_status
 from rostra.common.rpc.time_slices import begin_request, in_slices
-from rostra.errors import BadRequest, Conflict, NotFound, RostraError
+from rostra.errors import BadRequest, Conflict, NoPath, NotFound, RostraError
+from rostra.gateway.api.base.last_results import LastResults, Rendered
 from rostra.gateway.api.base.rights import READ, SEE_NODES, SEE_SERVICES, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVERS, UNKNOWN_NAME, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.queries.records import explained_json, found_json, query_record
 from rostra.gateway.api.queries.requests import QueryBody, asker_of, limit_of, query_from_body
 from rostra.gateway.http.answer import DONE, Answer, Header, HttpError, filtered_if
@@ -34,6 +35,10 @@ NO_INDEX: Final = 1
 
 class QueryEndpoints(Subject):
     """The catalog decides what the token of a request may do."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._last_results = LastResults(context.backends)
 
     def routes(self) -> Sequence[Route]:
         route = partial(Route, checks=DEFAULT_PLACE, refusals=OLD_SERVERS)
@@ -84,35 +89,46 @@ class QueryEndpoints(Subject):
         return await self._listed(request, result, options)
 
     async def execute(self, request: Request) -> Answer:
-        """``?cached`` lets any server answer, because servers keep their copy of the catalog up to date. ``?connect`` asks for instances in
-        a service mesh, and there are none."""
+        """``?cached`` lets any server answer, because servers keep their copy of the catalog up to date, or else returns the last result.
+        ``?connect`` asks for instances in a service mesh, and there are none."""
         options, parameters = self._read_options(request, blocks=False), request.parameters
         limit, near, asker = limit_of(parameters), parameters.get("near"), asker_of(request, self._settings.node_name)
         name, is_cached = _name(request, "/execute"), "cached" in parameters
         asked = ReadOptions(Consistency.STALE) if is_cached else options
-        result = await self._read(request, lambda client: client.execute(name, asked, limit=limit, near=near, asker=asker), asked)
-        found = replace(result.value, instances=()) if is_set(parameters, "connect") else result.value
-        cache: tuple[Header, ...] = ()
-        if is_cached:
-            cache = ((b"X-Cache", b"HIT"), (b"Age", b"%d" % (result.last_contact_ms // 1000)))
-        return self._answer(request, await found_json(found, options.consistency), result, options, NO_INDEX, cache)
+
+        async def run(client: QueryClient) -> Rendered:
+            result = await client.execute(name, asked, limit=limit, near=near, asker=asker)
+            found = replace(result.value, instances=()) if is_set(parameters, "connect") else result.value
+            return _rendered(await found_json(found, options.consistency), result)
+
+        async def run_or_recall(client: QueryClient) -> Rendered:
+            if not self._knows_datacenter(request):  # the results of a removed datacenter or link must not stay available
+                return await run(client)
+            return await self._last_results.read(request, (name, parameters.encoded(), asker.address), partial(run, client))
+
+        rendered = await self._read(request, run_or_recall if is_cached else run, asked)
+        return self._answer(request, rendered, options, NO_INDEX, rendered.cache_headers if is_cached else ())
 
     async def explain(self, request: Request) -> Answer:
         options, name = self._read_options(request, blocks=False), _name(request, "/explain")
         result = await self._read(request, lambda client: client.explain(name, options), options)
-        return self._answer(request, explained_json(result.value, options.consistency), result, options, NO_INDEX)
+        return self._answer(request, _rendered(explained_json(result.value, options.consistency), result), options, NO_INDEX)
 
     async def _listed(self, request: Request, result: Result[Any], options: ReadOptions) -> Answer:
         body = join_list([encode_json(query_record(query)) async for query in in_slices(result.value, await begin_request())])
-        return self._answer(request, body, result, options, result.index)
+        return self._answer(request, _rendered(body, result), options, result.index)
 
-    def _answer(
-        self, request: Request, body: bytes, result: Result[Any], options: ReadOptions, index: int, cache: tuple[Header, ...] = ()
-    ) -> Answer:
-        contact = Contact(known_leader=result.known_leader, last_contact_ms=result.last_contact_ms)
-        return self._encoded(
-            request, body, (*filtered_if(result.may_hide), *cache, LEVEL[options.consistency], *contact_headers(index, contact))
-        )
+    def _answer(self, request: Request, result: Rendered, options: ReadOptions, index: int, cache: tuple[Header, ...] = ()) -> Answer:
+        headers = (*filtered_if(result.may_hide), *cache, LEVEL[options.consistency], *contact_headers(index, result.contact))
+        return self._encoded(request, result.body, headers)
+
+    def _knows_datacenter(self, request: Request) -> bool:
+        try:
+            if other := self._other(request):
+                self._backends.datacenters.reach(other)
+        except NoPath:
+            return False
+        return True
 
     async def _write(self, request: Request, call: Callable[[QueryClient], Awaitable[T]]) -> T:
         """The result of a write. If the catalog refuses it, the status is 500, as in Consul."""
@@ -121,7 +137,7 @@ class QueryEndpoints(Subject):
         except (BadRequest, Conflict, NotFound) as error:
             raise HttpError(500, str(error)) from error
 
-    async def _read(self, request: Request, call: Callable[[QueryClient], Awaitable[Result[T]]], options: ReadOptions) -> Result[T]:
+    async def _read(self, request: Request, call: Callable[[QueryClient], Awaitable[T]], options: ReadOptions) -> T:
         """The result of a read. A blocking query takes one of the slots that all of them share."""
         with self._query_slots if options.wait_index else nullcontext():
             try:
@@ -134,6 +150,10 @@ class QueryEndpoints(Subject):
     def _read_options(self, request: Request, *, blocks: bool = True) -> ReadOptions:
         options = self._options(request)
         return ReadOptions(options.consistency, options.index, options.wait_s) if blocks else ReadOptions(options.consistency)
+
+
+def _rendered(body: bytes, result: Result[Any]) -> Rendered:
+    return Rendered(body, Contact(known_leader=result.known_leader, last_contact_ms=result.last_contact_ms), result.may_hide)
 
 
 def _name(request: Request, ending: str) -> str:

@@ -1,0 +1,130 @@
+"""``?cached`` for reads that only a server can answer (https://developer.hashicorp.com/consul/api-docs/features/caching).
+
+Consul repeats its first result for days. Here each request asks a server, and gets the last result only if none answers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import re
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.common.model.consistency import Contact
+from rostra.common.rpc.timeouts import timeout_in_steps
+from rostra.errors import Busy, NotServed, RostraError, Timeout, Unavailable
+from rostra.gateway.api.base.upstreams import Backends
+from rostra.gateway.http.answer import Header
+from rostra.gateway.http.request import Request
+from rostra.views.callers import Rights
+
+MAX_BYTES: Final = 16 << 20
+ENTRY_BYTES: Final = 1024
+"""Memory for a result without its body and its key."""
+RECONNECT_S: Final = 0.5
+"""Time to find another server, before the last result is returned."""
+
+_MAX_AGE: Final = re.compile(r"\b(max-age|stale-if-error)=(\d{1,12})")
+
+
+class Rendered(Struct, frozen=True):
+    """The JSON of a read, and how fresh the server was. ``may_hide``: the token's rules could omit an entry."""
+
+    body: bytes
+    contact: Contact
+    may_hide: bool = False
+
+    @property
+    def cache_headers(self) -> tuple[Header, ...]:
+        return (b"X-Cache", b"HIT"), (b"Age", b"%d" % (self.contact.last_contact_ms // 1000))
+
+
+class _Kept(Struct, frozen=True):
+    result: Rendered
+    received_at: float
+    rights: Rights
+    """Those of the token at that time. A change replaces this object."""
+    size: int
+
+
+class LastResults:
+    """The last result of each request and token. The least recently used one is dropped first."""
+
+    def __init__(self, backends: Backends) -> None:
+        self._backends = backends
+        self._kept: OrderedDict[tuple[str, ...], _Kept] = OrderedDict()
+        self._size = 0
+        self._is_outage = False
+        """Whether a request has waited for a server in vain, and none has had one since."""
+
+    async def read(self, request: Request, name: tuple[str, ...], ask: Callable[[], Awaitable[Rendered]]) -> Rendered:
+        """Returns what ``ask`` returns, or else the last result of that ``name``. Raises the error of ``ask`` if there is none that the
+        request accepts. A refusal also drops the last result."""
+        key = (request.secret, *name)
+        try:
+            async with timeout_in_steps(self._patience_s(key, request)):
+                result = await ask()
+        except (Unavailable, Timeout, TimeoutError) as error:
+            if (last := self._last(key, request)) is not None:
+                return last
+            if isinstance(error, TimeoutError):  # the result was dropped in the meantime
+                raise NotServed("no server answers this agent") from None
+            raise
+        except RostraError as error:
+            if not isinstance(error, Busy):
+                self._drop(key)
+            raise
+        self._keep(key, result, request.rights)
+        return result
+
+    def _patience_s(self, key: tuple[str, ...], request: Request) -> Iterator[float]:
+        """Steps of time that go on while this process has a server, or no result to return instead."""
+        while True:
+            if not self._backends.unreached():
+                self._is_outage = False
+            elif self._last(key, request) is not None:
+                if not self._is_outage:
+                    yield RECONNECT_S
+                    if not self._backends.unreached():
+                        continue
+                self._is_outage = True
+                yield 0.0
+                return
+            yield RECONNECT_S
+
+    def _last(self, key: tuple[str, ...], request: Request) -> Rendered | None:
+        kept = self._kept.get(key)
+        if kept is None or kept.rights is not request.rights:
+            return None
+        age_ms = kept.result.contact.last_contact_ms + round((asyncio.get_running_loop().time() - kept.received_at) * 1000)
+        if age_ms >= _accepted_age_s(request) * 1000:
+            return None
+        self._kept.move_to_end(key)
+        return replace(kept.result, contact=Contact(known_leader=False, last_contact_ms=age_ms))
+
+    def _keep(self, key: tuple[str, ...], result: Rendered, rights: Rights) -> None:
+        self._drop(key)
+        size = ENTRY_BYTES + len(result.body) + sum(len(each.encode()) for each in key)
+        if size > MAX_BYTES:
+            return
+        self._kept[key] = _Kept(result, asyncio.get_running_loop().time(), rights, size)
+        self._size += size
+        while self._size > MAX_BYTES:
+            self._drop(next(iter(self._kept)))
+
+    def _drop(self, key: tuple[str, ...]) -> None:
+        if (kept := self._kept.pop(key, None)) is not None:
+            self._size -= kept.size
+
+
+def _accepted_age_s(request: Request) -> float:
+    """The age at which ``Cache-Control`` prefers an error. ``stale-if-error`` only extends a limit."""
+    directives = request.headers.get("cache-control", "").lower()
+    limits = {name: int(seconds) for name, seconds in _MAX_AGE.findall(directives)}
+    is_limited = "max-age" in limits or "no-cache" in directives or "must-revalidate" in directives
+    return max(limits.values(), default=0) if is_limited else math.inf
