@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from rostra.client import Service
+from rostra.client import Check, Service
 from rostra.client.errors import BadSetting
 from rostra.client.serving.registration import Registration, places
 
@@ -75,3 +75,10 @@ def test_each_process_has_an_id_that_no_other_one_ever_has() -> None:
 def test_the_heartbeat_ends_an_instance_whose_process_was_killed() -> None:
     heartbeat = registration(ttl=7).at({("0.0.0.0", 80)}).checks[0]
     assert (heartbeat.ttl, heartbeat.status, heartbeat.deregister_after) == (7, "passing", 60)
+
+
+def test_each_worker_has_its_own_check_unless_a_program_reports_to_its_id() -> None:
+    checks = [Check(id="heartbeat", tcp="db:5432"), Check(tcp="db:5432"), Check(id="job", ttl=5), Check(id="cron", more={"ttl": "5s"})]
+    workers = [registration(Service("web", checks=checks)).at({("0.0.0.0", 80)}) for _ in range(2)]
+    assert len({check.id for worker in workers for check in worker.checks[:2]}) == 4
+    assert [check.id for check in workers[0].checks[2:]] == ["", "job", "cron"]
