@@ -346,7 +346,7 @@ class _Connection:
         return group_of(self._known.containers[container_id], self._rules, signals, self._known.surroundings[container_id])
 
     def _last(self, container_id: str) -> Group:
-        return self._groups.get(container_id) or Group(f"container {container_id[:12]}")
+        return self._groups.get(container_id) or Group(f"container {container_id[:12]}", is_unread=True)
 
     def _note(self, container_id: str, group: Group | None) -> None:
         is_news = group != self._groups.get(container_id)

@@ -42,11 +42,13 @@ _UP = Gauge("rostra_local_source_up", "Whether a service source is responding", 
 
 class Group(Struct, frozen=True):
     """The instances of one container, or of one Service: all are accepted, or none. ``name`` is for people, and unique in the source:
-    ``container web-1``. ``problem`` says why the source itself has left out some instances, or all."""
+    ``container web-1``. ``problem`` says why the source itself has left out some instances, or all. ``is_unread``: it could not find
+    out yet which instances there are."""
 
     name: str
     services: Sequence[tuple[Service, Sequence[Check]]] = ()
     problem: str = ""
+    is_unread: bool = False
 
 
 def stated_check(check_id: str, name: str, status: HealthStatus, output: str) -> Check:
@@ -164,9 +166,11 @@ class Feed:
         if gone or changed:
             blocked = self._blocked
         is_done &= await self._apply([wanted[name] for name in sorted(blocked) if name in wanted])
-        if is_overdue and not has_list:
+        # What was stored before the start, such as maintenance mode, may belong to an unread group.
+        has_unread = self._is_awaited and any(group.is_unread for group in wanted.values())
+        if (is_overdue and not has_list) or (has_unread and is_done):
             self._driver.note_overdue(self._source.name)
-        if self._is_awaited and is_done and has_list:
+        if self._is_awaited and is_done and has_list and not has_unread:
             with contextlib.suppress(RostraError):
                 await self._driver.stop_awaiting(self._source.name)
                 self._is_awaited = False

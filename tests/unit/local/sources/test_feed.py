@@ -15,9 +15,13 @@ from prometheus_client import REGISTRY
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Node, Service
 from rostra.common.telemetry import troubles
 from rostra.errors import BadRequest, RostraError
+from rostra.local.checks.dialing import Dialer
+from rostra.local.checks.docker_engine import DockerEngine
 from rostra.local.core import Definitions, LocalState
 from rostra.local.driver import LocalDriver
 from rostra.local.records import Registered
+from rostra.local.sources.container_places import Rules
+from rostra.local.sources.containers import Containers
 from rostra.local.sources.feed import AT_ONCE, PATIENCE_S, Feed, Group, Receiver, stated_check
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
@@ -25,6 +29,8 @@ from tests.support.virtual_time import in_virtual_time, skip
 from tests.support.waiting import until
 from tests.support.work import counted_lines
 from tests.unit.local.push_bench import Cluster
+
+from .recorded_engine import RecordedEngine, id_of
 
 PASSING, WARNING, CRITICAL = HealthStatus.PASSING, HealthStatus.WARNING, HealthStatus.CRITICAL
 
@@ -320,3 +326,27 @@ async def test_maintenance_survives_a_restart_during_a_long_silence_of_the_sourc
         await until(lambda: life.in_catalog == ["a"])
         assert life.statuses == {"box:a": PASSING, "_service_maintenance:a": CRITICAL}
         await until(lambda: list(life.state.registered()) == ["check\0_service_maintenance:a"])
+
+
+async def test_maintenance_survives_a_restart_after_which_the_engine_cannot_inspect_the_container(
+    tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    folder, engine = tmp_path_factory.mktemp("e"), RecordedEngine()  # the path of a socket must be short
+    source = Containers(DockerEngine({"DOCKER_HOST": f"unix://{folder}/engine"}, Dialer()), Rules("n1", "127.0.0.1"))
+    monkeypatch.setattr(Boxes, "run", lambda self, receiver: source.run(receiver))
+    for name in ("a", "gone", "other"):
+        engine.add(name)["Config"]["Labels"] = {"SERVICE_NAME": "web", "SERVICE_ID": name}
+    async with engine.serving(folder / "engine"):
+        async with living(folder=folder) as life:
+            await until(lambda: life.in_catalog == ["a", "gone", "other"])
+            await life.driver.change(lambda state, now: state.set_maintenance("a", enable=True, reason="", now=now))
+            await life.driver.change(lambda state, now: state.set_maintenance("gone", enable=True, reason="", now=now))
+        del engine.containers[id_of("gone")]
+        engine.statuses[f"/containers/{id_of('a')}/json"] = 500
+        async with living(life.cluster, folder) as life:
+            await until(lambda: life.in_catalog == ["other"])
+            engine.statuses.clear()
+            engine.announce("health_status", "a")
+            await until(lambda: life.in_catalog == ["a", "other"])
+            assert life.statuses.get("_service_maintenance:a") is CRITICAL
+            await until(lambda: list(life.state.registered()) == ["check\0_service_maintenance:a"])
