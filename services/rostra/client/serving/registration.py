@@ -72,8 +72,8 @@ class Registration:
             id=f"{identity}:heartbeat", name="Heartbeat of the process", ttl=self.ttl, status="passing", deregister_after=DEREGISTER_AFTER_S
         )
         address = self.service.address or _address([host for host, number in places or () if number == port])
-        checks = (_own(check, identity) for check in self.service.checks)
-        return replace(self.service, id=identity, port=port, address=address, checks=(heartbeat, *checks))
+        copies = [replace(check, id=f"{identity}:check:{check.id}") for check in self.service.checks if _needs_copy(check)]
+        return replace(self.service, id=identity, port=port, address=address, checks=(heartbeat, *self.service.checks, *copies))
 
 
 def places(names: Iterable[Any]) -> set[Place]:
@@ -81,11 +81,11 @@ def places(names: Iterable[Any]) -> set[Place]:
     return {(name[0].partition("%")[0], name[1]) for name in names if isinstance(name, tuple)}
 
 
-def _own(check: Check, identity: str) -> Check:
-    """Makes a fixed ID that of one instance, because a registration takes the check from any other instance on the node. A check with a
-    TTL keeps its ID, under which some program reports to it."""
+def _needs_copy(check: Check) -> bool:
+    """The next registration on the node takes a check with a fixed ID. The ID must stay, because sessions and alerts may name it. A copy of
+    a TTL check would get no reports."""
     has_ttl = any(value for name, value in check.to_json().items() if name.upper() == "TTL")
-    return replace(check, id=f"{identity}:check:{check.id}") if check.id and not has_ttl else check
+    return bool(check.id) and not has_ttl
 
 
 def _only_port(places: Collection[Place] | None) -> int:

@@ -80,5 +80,5 @@ def test_the_heartbeat_ends_an_instance_whose_process_was_killed() -> None:
 def test_each_worker_has_its_own_check_unless_a_program_reports_to_its_id() -> None:
     checks = [Check(id="heartbeat", tcp="db:5432"), Check(tcp="db:5432"), Check(id="job", ttl=5), Check(id="cron", more={"ttl": "5s"})]
     workers = [registration(Service("web", checks=checks)).at({("0.0.0.0", 80)}) for _ in range(2)]
-    assert len({check.id for worker in workers for check in worker.checks[:2]}) == 4
-    assert [check.id for check in workers[0].checks[2:]] == ["", "job", "cron"]
+    for worker in workers:
+        assert worker.checks[1:] == (*checks, Check(id=f"{worker.id}:check:heartbeat", tcp="db:5432"))
