@@ -113,8 +113,8 @@ def servers_by_id(servers: Collection[Member], configuration: Configuration) -> 
     for server in servers:
         if (node_id := server.tags.get("id")) and may_belong_to(server.tags, cluster_tag(configuration.cluster_id)):
             claims.setdefault(node_id, []).append(server)
-    known = {member.node_id: member.address for member in configuration.members}
-    chosen = {node_id: choose_server(found, known.get(node_id, "")) for node_id, found in claims.items()}
+    known = {member.node_id: (member.address, member.node_name) for member in configuration.members}
+    chosen = {node_id: choose_server(found, *known.get(node_id, ("", ""))) for node_id, found in claims.items()}
     return {node_id: server for node_id, server in chosen.items() if server is not None}
 
 

@@ -96,15 +96,18 @@ def is_server(tags: Mapping[str, str], datacenter: str) -> bool:
     return tags.get(ROLE_TAG) == SERVER_ROLE and tags.get("dc") == datacenter and tags.get("port", "").isdecimal()
 
 
-def choose_server(claims: Sequence[Member], known_address: str) -> Member | None:
+def choose_server(claims: Sequence[Member], known_address: str, known_name: str = "") -> Member | None:
     """Chooses between several servers with the same node ID: the living one at the known address, else the only living one. Returns None if
-    several are alive, all at other addresses: some run on a copy of a data folder, and it is unknown which. If none is alive, the one at
-    the known address counts, else the last."""
+    several are alive, all at other addresses: some run on a copy of a data folder, and it is unknown which. If none is alive, the known
+    address counts, then the known name, because a renamed server has a record for each name. After that, one that has not left counts."""
     alive = [member for member in claims if member.status is MemberStatus.ALIVE]
-    at_known_address = [member for member in alive or claims if server_address(member) == known_address]
-    if at_known_address or len(alive) > 1:
-        return at_known_address[0] if at_known_address else None
-    return alive[0] if alive else claims[-1]
+    if len(alive) > 1:
+        return next((member for member in alive if server_address(member) == known_address), None)
+
+    def rank(member: Member) -> tuple[bool, bool, bool]:
+        return server_address(member) == known_address, member.name == known_name, member.status is not MemberStatus.LEFT
+
+    return alive[0] if alive else max(reversed(claims), key=rank)
 
 
 def is_rostra_agent(tags: Mapping[str, str], datacenter: str) -> bool:

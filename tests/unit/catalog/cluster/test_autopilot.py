@@ -299,3 +299,20 @@ def test_a_dev_leader_adds_no_servers_that_can_bootstrap(tag) -> None:
     assert decided([raft("1")], [dev("1"), server("2"), founder]) is None
     assert decided([raft("1")], [dev("1"), founder, dev("4")]).member.node_id == "4"
     assert decided([raft("1")], [server("1"), founder]).member.node_id == "3"
+
+
+@pytest.mark.parametrize("step", [1, -1])
+@pytest.mark.parametrize(
+    ("statuses", "is_removed"),
+    [
+        ({"former": MemberStatus.LEFT, "name-3": MemberStatus.FAILED}, False),
+        ({"former": MemberStatus.FAILED, "name-3": MemberStatus.LEFT}, True),
+        ({"former": MemberStatus.LEFT, "other": MemberStatus.FAILED}, False),
+    ],
+)
+def test_a_renamed_server_has_left_only_if_it_did_so_under_its_current_name(statuses, is_removed, step):
+    members = [raft("1"), raft("2"), raft("3", contact_ms=LOST)]
+    records = [replace(server("3", status), name=name) for name, status in statuses.items()][::step]
+    found = servers_by_id([server("1"), server("2"), *records], Configuration(7, "cluster", members, leader_id="1"))
+    change = decided(members, found.values(), settings=replace(SETTINGS, cleanup_dead_servers=False))
+    assert (change is not None and change.kind is ChangeKind.REMOVE) == is_removed
