@@ -118,8 +118,10 @@ class Servers(ServerChoice):
         await self._views.caught_up(index, timeout_s=CATCH_UP_S)
 
     async def _ask_each(self, attempt: Attempt[T]) -> T:
-        """The catalog of the views comes first. If it falls silent, the request goes on to the others."""
+        """The catalog of the views comes first, even if gossip no longer lists it. If it falls silent, the request goes on to others."""
         catalogs = sorted(self._catalogs.candidates(), key=lambda each: each.address != self._views.upstream)
+        if (current := self._views.connection) is not None and all(each.address != current.upstream.address for each in catalogs):
+            catalogs.insert(0, current.upstream)
         if self._views.home is not None:  # a firewall may block the others
             catalogs = [self._views.home.in_use.upstream]
         connection = self._views.connection if len(catalogs) > 1 else None

@@ -256,6 +256,19 @@ async def test_what_needs_no_leader_leaves_a_silent_server_if_there_is_another(r
     assert await servers.ask(attempt, Repeat.AT_EACH_SERVER) == expected
 
 
+@pytest.mark.parametrize("listed", [(), ("second",)])
+@in_virtual_time
+async def test_what_needs_no_leader_uses_the_catalog_of_the_views_although_gossip_has_failed_it(listed: tuple[str, ...]) -> None:
+    views = Views()
+    views.upstreams = [Upstream("first", "first")]
+
+    async def attempt(channel: Any, hold_s: float) -> Any:
+        return channel
+
+    servers = Servers(FixedUpstreams([Upstream(name, name) for name in listed]), views, 7.0, random.Random(1))
+    assert await servers.ask(attempt, Repeat.AT_EACH_SERVER) == "first"
+
+
 @in_virtual_time
 async def test_an_agent_that_has_just_started_waits_for_its_first_catalog() -> None:
     views = Views()
