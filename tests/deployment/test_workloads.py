@@ -184,11 +184,11 @@ def wait_for_voters(operator):
 
 
 def wait_for_runners(operator):
-    """While names did not resolve, a runner may have reported ``no_server``. Its next full sync restores its check."""
+    """While names did not resolve, a runner may have reported ``no_server``. It restores its check once it has reconnected."""
 
     def all_pass():
         status = operator.shell(f"{KUBECTL} exec deployment/gateway -- rostra status")
         assert "Runners of external checks that pass: 3 of 3" in status, status
         return True
 
-    eventually(all_pass, START_S, "the status passes, with three runners")
+    eventually(all_pass, CHANGE_S, "the status passes, with three runners")

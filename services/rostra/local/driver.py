@@ -17,7 +17,7 @@ from rostra.common.late_writes import LateWrites
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.model.refused_entry import RefusedEntry
-from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR
+from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, node_check_key
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
 from rostra.local.changes import Change, Changes
 from rostra.local.checks.dialing import Dialer
@@ -185,6 +185,10 @@ class LocalDriver:
         """Replaces the node's record, and sends it to the catalog. Its name and ID must stay the same."""
         self.state.node = node
         self._push.note((NODE_ENTRY_KEY,))
+
+    def resend_check(self, check_id: str) -> None:
+        """Sends a check again that another writer has changed in the catalog."""
+        self._push.resend(node_check_key(check_id))
 
     def rights_changed(self) -> None:
         """Sends what the catalog has refused again. Call it when tokens or their rights have changed."""

@@ -141,6 +141,12 @@ class Push:
         if self._settle(keys) or deadline != self._difference.deadline:
             self._news.set()
 
+    def resend(self, key: str) -> None:
+        """Queues an entry that another writer has changed. It has no effect while the entry is due, in flight or refused."""
+        self._difference.verify(key, None, asyncio.get_running_loop().time())
+        if self._difference.differing((key,)):
+            self._news.set()
+
     @property
     def refused_entries(self) -> int:
         return self._difference.refused_entries

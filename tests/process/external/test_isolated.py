@@ -1,4 +1,4 @@
-"""One of two runners gossips, but has lost the server port."""
+"""A runner gossips, but has lost the server port."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from tests.support.waiting import eventually
 
 from ..harness.http import Api
 from ..harness.lan import Lan, reason_against
+from ..harness.machines import site_in
 from ..harness.running import Running
 from .targets import register, shown
 
@@ -56,3 +57,24 @@ def test_it_is_named_and_the_other_takes_its_share(tmp_path):
 
         rule("del")
         eventually(lambda: found("runner") == {"server", "cut"} and "cut:" not in says("network"), SOON_S)
+
+
+def test_a_check_that_is_failed_after_the_runner_has_synced_is_restored_each_time(tmp_path):
+    """The test writes what the leader does if it sees the tag late. Three full syncs would take at least three minutes."""
+    with site_in(tmp_path) as site:
+        runner = site.first("runner").stop()
+        block = f'-hcl=external_checks {{ enabled = true allow = ["127.0.0.1/32"] token = "{site.token}" }}'
+        runner.start(*runner.flags, block).serves()
+        failures = 0
+
+        def is_restored_thrice():
+            nonlocal failures
+            (check,) = runner.api.get("/v1/health/checks/rostra-external-checks?consistent").json()
+            if check["Status"] == "passing":
+                failed = {**check, "Status": "critical", "Output": "This runner gossips, but reaches no server."}
+                entry = {"Node": "runner", "Address": runner.host, "SkipNodeUpdate": True, "Check": failed}
+                runner.api.put("/v1/catalog/register", entry).raise_for_status()
+                failures += 1
+            return failures > 3
+
+        eventually(is_restored_thrice, SOON_S / 3, "the runner restores its check")

@@ -110,6 +110,8 @@ class ExternalDriver:
                 group.create_task(self._watch((RUNNERS, NODES), partial(self._take_share, group)), name="external: share")
                 while True:
                     receiver.deliver([self._own_service()])
+                    if self._share.has_failed_check and not self._is_token_unknown:
+                        receiver.resend(RUNNER_CHECK)  # the leader may have seen the tag no_server after this runner's last sync
                     self._report()
                     await asyncio.sleep(TICK_S)
         finally:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from rostra.common.model.catalog import SERF_HEALTH, Node, ServiceInstance
-from rostra.common.model.runners import Groups, is_marked_external, is_runner, passing_runners, runner_of
+from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Node, ServiceInstance
+from rostra.common.model.runners import RUNNER_CHECK, Groups, is_marked_external, is_runner, passing_runners, runner_of
 from rostra.views.view import View
 
 
@@ -19,6 +19,10 @@ class Share:
         self.is_listed = own is not None
         self.gossip_index = next((each.modify_index for each in own.checks if each.check_id == SERF_HEALTH), 0) if own else 0
         """Changes if gossip has failed this runner, even if it has recovered since."""
+        self.has_failed_check = own is not None and any(
+            each.check_id == RUNNER_CHECK and each.status is HealthStatus.CRITICAL for each in own.checks
+        )
+        """Whether the catalog shows the runner's own check as failed."""
         passing = passing_runners(runners).get(group, [])
         self.groups: Groups = {group: passing if self.is_listed else [*passing, name]}
 

@@ -66,6 +66,9 @@ class Receiver(Protocol):
     def amend(self, groups: Iterable[Group]) -> None:
         """Replaces all groups by what the source has learned in a silence, which goes on. No effect before the first ``deliver``."""
 
+    def resend(self, check_id: str) -> None:
+        """Sends a delivered check to the catalog again, because another writer has changed it there."""
+
 
 class Source(Protocol):
     @property
@@ -117,6 +120,9 @@ class Feed:
         if self._wanted is not None:
             self._wanted = {group.name: group for group in groups}
             self._news.set()
+
+    def resend(self, check_id: str) -> None:
+        self._driver.resend_check(check_id)
 
     def files_changed(self) -> None:
         """Call it after a reload: a file may have taken an ID of a group, or given one up."""

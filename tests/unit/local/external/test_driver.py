@@ -23,13 +23,19 @@ from rostra.common.model.runners import RUNNER_CHECK, RUNNER_CHECK_NAME, RUNNER_
 from rostra.common.model.topics import NODES, Entry, Topic, TopicKind
 from rostra.common.telemetry import troubles
 from rostra.errors import NoLeader
+from rostra.local.core import Definitions, LocalState
+from rostra.local.driver import LocalDriver
 from rostra.local.external.core import ExternalState
 from rostra.local.external.driver import ExternalDriver, RunnerSettings
 from rostra.local.external.share import Share
+from rostra.local.sources.feed import Feed
+from rostra.local.storage import LocalStore
+from rostra.local.ttl_states import TtlStates
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_CONNECTED, GATEWAY_PRESENCE_MISSING
 from rostra.v1.console_pb2 import ListInstancesResponse
 from rostra.views.view import View
 from tests.support.virtual_time import in_virtual_time
+from tests.unit.local.push_bench import Cluster
 
 PASSING, _, CRITICAL = HealthStatus
 DB = Topic(TopicKind.NODE, "db")
@@ -234,3 +240,41 @@ def test_the_service_of_a_runner_is_not_bound_to_a_token_of_the_agent(own: str) 
     servers: Any = Servers()
     settings = RunnerSettings("runner", "", [], lambda: own or "of-agent", own_token=own)
     assert ExternalDriver(settings, ExternalState(300.0, 4096), servers, servers, servers, random.Random(1)).token == own
+
+
+@in_virtual_time
+async def test_a_runner_restores_its_check_when_the_leader_fails_it_after_a_sync() -> None:
+    servers, cluster, rng = Servers(), Cluster(), random.Random(1)
+    local = LocalDriver(
+        state=LocalState(Node("runner", "")),
+        store=LocalStore(None),
+        ttl_states=TtlStates(None),
+        reader=cluster,
+        writer=cluster,
+        rng=rng,
+        check_update_interval_s=300.0,
+    )
+    feed = Feed(ExternalDriver(RunnerSettings("runner", "", [], str), ExternalState(300.0, 4096), servers, servers, servers, rng), local)
+    local.load(Definitions(), with_scripts=False)
+
+    def show(check: Check) -> None:
+        register(servers.store, servers.moment(), Registration(Node("runner", ""), checks=(check,)))
+        servers.publish()
+
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(local.run()), group.create_task(feed.run())]
+        await asyncio.sleep(5)
+        failed = replace(cluster.catalog.checks[RUNNER_CHECK], status=CRITICAL, output="This runner gossips, but reaches no server.")
+        cluster.catalog.take(Registration(Node("runner", ""), skip_node_update=True, checks=(failed,)))
+        show(failed)
+        await asyncio.sleep(5)
+        restored = cluster.catalog.checks[RUNNER_CHECK]
+        show(restored)
+        await asyncio.sleep(5)
+        writes = cluster.writes
+        await asyncio.sleep(20)
+        for task in tasks:
+            task.cancel()
+    local.close()
+    troubles.forget_all()
+    assert (restored.status, cluster.writes) == (PASSING, writes)
