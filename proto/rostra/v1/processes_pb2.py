@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 from rostra.v1 import agent_pb2 as rostra_dot_v1_dot_agent__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19rostra/v1/processes.proto\x12\trostra.v1\x1a\x15rostra/v1/agent.proto\"\x12\n\x10ListRolesRequest\"H\n\x11ListRolesResponse\x12\x0c\n\x04node\x18\x01 \x01(\t\x12%\n\x05roles\x18\x02 \x03(\x0b\x32\x16.rostra.v1.RoleProcess\"o\n\x0bRoleProcess\x12\x0c\n\x04role\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x10\n\x08hostname\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x0f\n\x07process\x18\x06 \x01(\t\"\x16\n\x14ListProcessesRequest\"B\n\x15ListProcessesResponse\x12)\n\tprocesses\x18\x01 \x03(\x0b\x32\x16.rostra.v1.NodeProcess\"\x10\n\x0eGetListRequest\"d\n\x0fGetListResponse\x12)\n\tprocesses\x18\x01 \x03(\x0b\x32\x16.rostra.v1.NodeProcess\x12\x17\n\nnew_for_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\r\n\x0b_new_for_ms\"\x9a\x03\n\x0bNodeProcess\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05roles\x18\x02 \x03(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x06 \x01(\t\x12\x0c\n\x04host\x18\x07 \x01(\t\x12\x0b\n\x03pid\x18\x08 \x01(\r\x12\n\n\x02id\x18\t \x01(\t\x12\x13\n\x0bhas_started\x18\n \x01(\x08\x12\x1e\n\x16shared_metrics_address\x18\x0b \x01(\t\x12+\n\x08troubles\x18\x0c \x03(\x0b\x32\x19.rostra.v1.ProcessTrouble\x12\x19\n\x11\x61\x64vertise_address\x18\r \x01(\t\x12\x1d\n\x15\x61\x64vertise_wan_address\x18\x0e \x01(\t\x12$\n\x04\x64isk\x18\x0f \x01(\x0b\x32\x16.rostra.v1.ProcessDisk\x12\x15\n\rkeeps_secrets\x18\x10 \x01(\x08\x12\x15\n\rsecrets_epoch\x18\x11 \x01(\x04\x12\x16\n\x0epinned_cluster\x18\x12 \x01(\t\"o\n\x0bProcessDisk\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x13\n\x0btotal_bytes\x18\x02 \x01(\x04\x12\x12\n\nfree_bytes\x18\x03 \x01(\x04\x12\x14\n\x0ctotal_inodes\x18\x04 \x01(\x04\x12\x13\n\x0b\x66ree_inodes\x18\x05 \x01(\x04\">\n\x0eProcessTrouble\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05\x61\x62out\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x03 \x01(\t\"t\n\rReportRequest\x12\'\n\x07process\x18\x01 \x01(\x0b\x32\x16.rostra.v1.NodeProcess\x12\x10\n\x08order_id\x18\x02 \x01(\x04\x12(\n\x07outcome\x18\x03 \x01(\x0b\x32\x17.rostra.v1.OrderOutcome\"\xa1\x01\n\x0eReportResponse\x12)\n\tprocesses\x18\x01 \x03(\x0b\x32\x16.rostra.v1.NodeProcess\x12*\n\x06tokens\x18\x02 \x03(\x0b\x32\x1a.rostra.v1.SetTokenRequest\x12\x10\n\x08order_id\x18\x03 \x01(\x04\x12&\n\x05order\x18\x04 \x01(\x0b\x32\x17.rostra.v1.ProcessOrder\"I\n\x0cRelayRequest\x12\x11\n\tcaller_id\x18\x01 \x01(\t\x12&\n\x05order\x18\x02 \x01(\x0b\x32\x17.rostra.v1.ProcessOrder\"J\n\rRelayResponse\x12\x0f\n\x07process\x18\x01 \x01(\t\x12(\n\x07outcome\x18\x02 \x01(\x0b\x32\x17.rostra.v1.OrderOutcome\"\xcd\x01\n\x0cProcessOrder\x12\x10\n\x06reload\x18\x01 \x01(\x08H\x00\x12+\n\x05token\x18\x02 \x01(\x0b\x32\x1a.rostra.v1.SetTokenRequestH\x00\x12,\n\x04logs\x18\x03 \x01(\x0b\x32\x1c.rostra.v1.StreamLogsRequestH\x00\x12\x0f\n\x05stats\x18\x04 \x01(\x08H\x00\x12\x11\n\x07metrics\x18\x05 \x01(\x08H\x00\x12\x14\n\nleaving_ms\x18\x06 \x01(\rH\x00\x12\x0e\n\x04stop\x18\x07 \x01(\x08H\x00\x42\x06\n\x04kind\"\xc1\x02\n\x0cOrderOutcome\x12\r\n\x05\x65rror\x18\x01 \x01(\t\x12)\n\x06reload\x18\x02 \x01(\x0b\x32\x19.rostra.v1.ReloadResponse\x12,\n\x05lines\x18\x03 \x03(\x0b\x32\x1d.rostra.v1.StreamLogsResponse\x12\x31\n\x05stats\x18\x04 \x03(\x0b\x32\".rostra.v1.OrderOutcome.StatsEntry\x12\'\n\x06series\x18\x05 \x03(\x0b\x32\x17.rostra.v1.MetricSeries\x12)\n\x08\x66\x61milies\x18\x06 \x03(\x0b\x32\x17.rostra.v1.MetricFamily\x1a\x42\n\nStatsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12#\n\x05value\x18\x02 \x01(\x0b\x32\x14.rostra.v1.StatGroup:\x02\x38\x01\"\xd1\x01\n\x0cMetricSeries\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12\x33\n\x06labels\x18\x04 \x03(\x0b\x32#.rostra.v1.MetricSeries.LabelsEntry\x12\r\n\x05value\x18\x05 \x01(\x01\x12\r\n\x05\x63ount\x18\x06 \x01(\x04\x12\x0e\n\x06latest\x18\x07 \x03(\x01\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"h\n\x0cMetricFamily\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12\'\n\x06series\x18\x04 \x03(\x0b\x32\x17.rostra.v1.MetricSeries2a\n\x0bNodeService\x12R\n\rListProcesses\x12\x1f.rostra.v1.ListProcessesRequest\x1a .rostra.v1.ListProcessesResponse2\xd3\x01\n\x0eProcessService\x12\x41\n\x06Report\x12\x18.rostra.v1.ReportRequest\x1a\x19.rostra.v1.ReportResponse(\x01\x30\x01\x12<\n\x05Relay\x12\x17.rostra.v1.RelayRequest\x1a\x18.rostra.v1.RelayResponse0\x01\x12@\n\x07GetList\x12\x19.rostra.v1.GetListRequest\x1a\x1a.rostra.v1.GetListResponse2U\n\x0bRoleService\x12\x46\n\tListRoles\x12\x1b.rostra.v1.ListRolesRequest\x1a\x1c.rostra.v1.ListRolesResponseB1\n\trostra.v1B\x0eProcessesProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19rostra/v1/processes.proto\x12\trostra.v1\x1a\x15rostra/v1/agent.proto\"\x12\n\x10ListRolesRequest\"H\n\x11ListRolesResponse\x12\x0c\n\x04node\x18\x01 \x01(\t\x12%\n\x05roles\x18\x02 \x03(\x0b\x32\x16.rostra.v1.RoleProcess\"o\n\x0bRoleProcess\x12\x0c\n\x04role\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x10\n\x08hostname\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x0f\n\x07process\x18\x06 \x01(\t\"\x16\n\x14ListProcessesRequest\"B\n\x15ListProcessesResponse\x12)\n\tprocesses\x18\x01 \x03(\x0b\x32\x16.rostra.v1.NodeProcess\"\x10\n\x0eGetListRequest\"d\n\x0fGetListResponse\x12)\n\tprocesses\x18\x01 \x03(\x0b\x32\x16.rostra.v1.NodeProcess\x12\x17\n\nnew_for_ms\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\r\n\x0b_new_for_ms\"\xae\x03\n\x0bNodeProcess\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05roles\x18\x02 \x03(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x06 \x01(\t\x12\x0c\n\x04host\x18\x07 \x01(\t\x12\x0b\n\x03pid\x18\x08 \x01(\r\x12\n\n\x02id\x18\t \x01(\t\x12\x13\n\x0bhas_started\x18\n \x01(\x08\x12\x1e\n\x16shared_metrics_address\x18\x0b \x01(\t\x12+\n\x08troubles\x18\x0c \x03(\x0b\x32\x19.rostra.v1.ProcessTrouble\x12\x19\n\x11\x61\x64vertise_address\x18\r \x01(\t\x12\x1d\n\x15\x61\x64vertise_wan_address\x18\x0e \x01(\t\x12$\n\x04\x64isk\x18\x0f \x01(\x0b\x32\x16.rostra.v1.ProcessDisk\x12\x15\n\rkeeps_secrets\x18\x10 \x01(\x08\x12\x15\n\rsecrets_epoch\x18\x11 \x01(\x04\x12\x16\n\x0epinned_cluster\x18\x12 \x01(\t\x12\x12\n\nlacks_vote\x18\x13 \x01(\x08\"o\n\x0bProcessDisk\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x13\n\x0btotal_bytes\x18\x02 \x01(\x04\x12\x12\n\nfree_bytes\x18\x03 \x01(\x04\x12\x14\n\x0ctotal_inodes\x18\x04 \x01(\x04\x12\x13\n\x0b\x66ree_inodes\x18\x05 \x01(\x04\">\n\x0eProcessTrouble\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\r\n\x05\x61\x62out\x18\x02 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x03 \x01(\t\"t\n\rReportRequest\x12\'\n\x07process\x18\x01 \x01(\x0b\x32\x16.rostra.v1.NodeProcess\x12\x10\n\x08order_id\x18\x02 \x01(\x04\x12(\n\x07outcome\x18\x03 \x01(\x0b\x32\x17.rostra.v1.OrderOutcome\"\xa1\x01\n\x0eReportResponse\x12)\n\tprocesses\x18\x01 \x03(\x0b\x32\x16.rostra.v1.NodeProcess\x12*\n\x06tokens\x18\x02 \x03(\x0b\x32\x1a.rostra.v1.SetTokenRequest\x12\x10\n\x08order_id\x18\x03 \x01(\x04\x12&\n\x05order\x18\x04 \x01(\x0b\x32\x17.rostra.v1.ProcessOrder\"I\n\x0cRelayRequest\x12\x11\n\tcaller_id\x18\x01 \x01(\t\x12&\n\x05order\x18\x02 \x01(\x0b\x32\x17.rostra.v1.ProcessOrder\"J\n\rRelayResponse\x12\x0f\n\x07process\x18\x01 \x01(\t\x12(\n\x07outcome\x18\x02 \x01(\x0b\x32\x17.rostra.v1.OrderOutcome\"\xe3\x01\n\x0cProcessOrder\x12\x10\n\x06reload\x18\x01 \x01(\x08H\x00\x12+\n\x05token\x18\x02 \x01(\x0b\x32\x1a.rostra.v1.SetTokenRequestH\x00\x12,\n\x04logs\x18\x03 \x01(\x0b\x32\x1c.rostra.v1.StreamLogsRequestH\x00\x12\x0f\n\x05stats\x18\x04 \x01(\x08H\x00\x12\x11\n\x07metrics\x18\x05 \x01(\x08H\x00\x12\x14\n\nleaving_ms\x18\x06 \x01(\rH\x00\x12\x0e\n\x04stop\x18\x07 \x01(\x08H\x00\x12\x14\n\nleave_raft\x18\x08 \x01(\x08H\x00\x42\x06\n\x04kind\"\xef\x02\n\x0cOrderOutcome\x12\r\n\x05\x65rror\x18\x01 \x01(\t\x12)\n\x06reload\x18\x02 \x01(\x0b\x32\x19.rostra.v1.ReloadResponse\x12,\n\x05lines\x18\x03 \x03(\x0b\x32\x1d.rostra.v1.StreamLogsResponse\x12\x31\n\x05stats\x18\x04 \x03(\x0b\x32\".rostra.v1.OrderOutcome.StatsEntry\x12\'\n\x06series\x18\x05 \x03(\x0b\x32\x17.rostra.v1.MetricSeries\x12)\n\x08\x66\x61milies\x18\x06 \x03(\x0b\x32\x17.rostra.v1.MetricFamily\x12\x1a\n\rstays_in_raft\x18\x07 \x01(\x08H\x00\x88\x01\x01\x1a\x42\n\nStatsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12#\n\x05value\x18\x02 \x01(\x0b\x32\x14.rostra.v1.StatGroup:\x02\x38\x01\x42\x10\n\x0e_stays_in_raft\"\xd1\x01\n\x0cMetricSeries\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12\x33\n\x06labels\x18\x04 \x03(\x0b\x32#.rostra.v1.MetricSeries.LabelsEntry\x12\r\n\x05value\x18\x05 \x01(\x01\x12\r\n\x05\x63ount\x18\x06 \x01(\x04\x12\x0e\n\x06latest\x18\x07 \x03(\x01\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"h\n\x0cMetricFamily\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x03 \x01(\t\x12\'\n\x06series\x18\x04 \x03(\x0b\x32\x17.rostra.v1.MetricSeries2a\n\x0bNodeService\x12R\n\rListProcesses\x12\x1f.rostra.v1.ListProcessesRequest\x1a .rostra.v1.ListProcessesResponse2\xd3\x01\n\x0eProcessService\x12\x41\n\x06Report\x12\x18.rostra.v1.ReportRequest\x1a\x19.rostra.v1.ReportResponse(\x01\x30\x01\x12<\n\x05Relay\x12\x17.rostra.v1.RelayRequest\x1a\x18.rostra.v1.RelayResponse0\x01\x12@\n\x07GetList\x12\x19.rostra.v1.GetListRequest\x1a\x1a.rostra.v1.GetListResponse2U\n\x0bRoleService\x12\x46\n\tListRoles\x12\x1b.rostra.v1.ListRolesRequest\x1a\x1c.rostra.v1.ListRolesResponseB1\n\trostra.v1B\x0eProcessesProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -42,35 +42,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETLISTRESPONSE']._serialized_start=380
   _globals['_GETLISTRESPONSE']._serialized_end=480
   _globals['_NODEPROCESS']._serialized_start=483
-  _globals['_NODEPROCESS']._serialized_end=893
-  _globals['_PROCESSDISK']._serialized_start=895
-  _globals['_PROCESSDISK']._serialized_end=1006
-  _globals['_PROCESSTROUBLE']._serialized_start=1008
-  _globals['_PROCESSTROUBLE']._serialized_end=1070
-  _globals['_REPORTREQUEST']._serialized_start=1072
-  _globals['_REPORTREQUEST']._serialized_end=1188
-  _globals['_REPORTRESPONSE']._serialized_start=1191
-  _globals['_REPORTRESPONSE']._serialized_end=1352
-  _globals['_RELAYREQUEST']._serialized_start=1354
-  _globals['_RELAYREQUEST']._serialized_end=1427
-  _globals['_RELAYRESPONSE']._serialized_start=1429
-  _globals['_RELAYRESPONSE']._serialized_end=1503
-  _globals['_PROCESSORDER']._serialized_start=1506
-  _globals['_PROCESSORDER']._serialized_end=1711
-  _globals['_ORDEROUTCOME']._serialized_start=1714
-  _globals['_ORDEROUTCOME']._serialized_end=2035
-  _globals['_ORDEROUTCOME_STATSENTRY']._serialized_start=1969
-  _globals['_ORDEROUTCOME_STATSENTRY']._serialized_end=2035
-  _globals['_METRICSERIES']._serialized_start=2038
-  _globals['_METRICSERIES']._serialized_end=2247
-  _globals['_METRICSERIES_LABELSENTRY']._serialized_start=2202
-  _globals['_METRICSERIES_LABELSENTRY']._serialized_end=2247
-  _globals['_METRICFAMILY']._serialized_start=2249
-  _globals['_METRICFAMILY']._serialized_end=2353
-  _globals['_NODESERVICE']._serialized_start=2355
-  _globals['_NODESERVICE']._serialized_end=2452
-  _globals['_PROCESSSERVICE']._serialized_start=2455
-  _globals['_PROCESSSERVICE']._serialized_end=2666
-  _globals['_ROLESERVICE']._serialized_start=2668
-  _globals['_ROLESERVICE']._serialized_end=2753
+  _globals['_NODEPROCESS']._serialized_end=913
+  _globals['_PROCESSDISK']._serialized_start=915
+  _globals['_PROCESSDISK']._serialized_end=1026
+  _globals['_PROCESSTROUBLE']._serialized_start=1028
+  _globals['_PROCESSTROUBLE']._serialized_end=1090
+  _globals['_REPORTREQUEST']._serialized_start=1092
+  _globals['_REPORTREQUEST']._serialized_end=1208
+  _globals['_REPORTRESPONSE']._serialized_start=1211
+  _globals['_REPORTRESPONSE']._serialized_end=1372
+  _globals['_RELAYREQUEST']._serialized_start=1374
+  _globals['_RELAYREQUEST']._serialized_end=1447
+  _globals['_RELAYRESPONSE']._serialized_start=1449
+  _globals['_RELAYRESPONSE']._serialized_end=1523
+  _globals['_PROCESSORDER']._serialized_start=1526
+  _globals['_PROCESSORDER']._serialized_end=1753
+  _globals['_ORDEROUTCOME']._serialized_start=1756
+  _globals['_ORDEROUTCOME']._serialized_end=2123
+  _globals['_ORDEROUTCOME_STATSENTRY']._serialized_start=2039
+  _globals['_ORDEROUTCOME_STATSENTRY']._serialized_end=2105
+  _globals['_METRICSERIES']._serialized_start=2126
+  _globals['_METRICSERIES']._serialized_end=2335
+  _globals['_METRICSERIES_LABELSENTRY']._serialized_start=2290
+  _globals['_METRICSERIES_LABELSENTRY']._serialized_end=2335
+  _globals['_METRICFAMILY']._serialized_start=2337
+  _globals['_METRICFAMILY']._serialized_end=2441
+  _globals['_NODESERVICE']._serialized_start=2443
+  _globals['_NODESERVICE']._serialized_end=2540
+  _globals['_PROCESSSERVICE']._serialized_start=2543
+  _globals['_PROCESSSERVICE']._serialized_end=2754
+  _globals['_ROLESERVICE']._serialized_start=2756
+  _globals['_ROLESERVICE']._serialized_end=2841
 # @@protoc_insertion_point(module_scope)

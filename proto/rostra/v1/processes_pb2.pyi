@@ -218,6 +218,7 @@ class NodeProcess(_message.Message):
     KEEPS_SECRETS_FIELD_NUMBER: _builtins.int
     SECRETS_EPOCH_FIELD_NUMBER: _builtins.int
     PINNED_CLUSTER_FIELD_NUMBER: _builtins.int
+    LACKS_VOTE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Its first role, with a number if several processes have it: "dns", "dns-2"."""
     state: _builtins.str
@@ -248,6 +249,8 @@ class NodeProcess(_message.Message):
     """The epoch of the secrets that it has fetched and loaded; 0: unknown."""
     pinned_cluster: _builtins.str
     """The pinned cluster as the process knows it, if any. Since 0.11."""
+    lacks_vote: _builtins.bool
+    """Whether it runs the consensus of a server that is not a voter. Versions up to 0.11 never set it."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"gossip", "consensus", "catalog", "local", "dns", "gateway" or "observer"."""
@@ -281,10 +284,11 @@ class NodeProcess(_message.Message):
         keeps_secrets: _builtins.bool = ...,
         secrets_epoch: _builtins.int = ...,
         pinned_cluster: _builtins.str = ...,
+        lacks_vote: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["disk", b"disk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "name", b"name", "pid", b"pid", "pinned_cluster", b"pinned_cluster", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "advertise_address", b"advertise_address", "advertise_wan_address", b"advertise_wan_address", "disk", b"disk", "has_started", b"has_started", "host", b"host", "id", b"id", "keeps_secrets", b"keeps_secrets", "lacks_vote", b"lacks_vote", "name", b"name", "pid", b"pid", "pinned_cluster", b"pinned_cluster", "reason", b"reason", "roles", b"roles", "secrets_epoch", b"secrets_epoch", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -501,6 +505,7 @@ class ProcessOrder(_message.Message):
     METRICS_FIELD_NUMBER: _builtins.int
     LEAVING_MS_FIELD_NUMBER: _builtins.int
     STOP_FIELD_NUMBER: _builtins.int
+    LEAVE_RAFT_FIELD_NUMBER: _builtins.int
     reload: _builtins.bool
     """Read the configuration and the certificates again."""
     stats: _builtins.bool
@@ -511,6 +516,8 @@ class ProcessOrder(_message.Message):
     """The node is leaving: exit this many milliseconds after the gossip process exits."""
     stop: _builtins.bool
     """Exit immediately."""
+    leave_raft: _builtins.bool
+    """For the process with consensus: remove this server from Raft. Others do nothing."""
     @_builtins.property
     def token(self) -> _agent_pb2.SetTokenRequest:
         """Use this token."""
@@ -529,12 +536,13 @@ class ProcessOrder(_message.Message):
         metrics: _builtins.bool = ...,
         leaving_ms: _builtins.int = ...,
         stop: _builtins.bool = ...,
+        leave_raft: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "leave_raft", b"leave_raft", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "leave_raft", b"leave_raft", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["reload", "token", "logs", "stats", "metrics", "leaving_ms", "stop"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["reload", "token", "logs", "stats", "metrics", "leaving_ms", "stop", "leave_raft"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -573,8 +581,11 @@ class OrderOutcome(_message.Message):
     STATS_FIELD_NUMBER: _builtins.int
     SERIES_FIELD_NUMBER: _builtins.int
     FAMILIES_FIELD_NUMBER: _builtins.int
+    STAYS_IN_RAFT_FIELD_NUMBER: _builtins.int
     error: _builtins.str
     """Why the order was not carried out."""
+    stays_in_raft: _builtins.bool
+    """For leave_raft: whether the server is still a member, as the only voter. Only the process with consensus sets it."""
     @_builtins.property
     def reload(self) -> _agent_pb2.ReloadResponse:
         """For reload."""
@@ -604,12 +615,15 @@ class OrderOutcome(_message.Message):
         stats: _abc.Mapping[_builtins.str, _agent_pb2.StatGroup] | None = ...,
         series: _abc.Iterable[Global___MetricSeries] | None = ...,
         families: _abc.Iterable[Global___MetricFamily] | None = ...,
+        stays_in_raft: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["reload", b"reload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_stays_in_raft", b"_stays_in_raft", "reload", b"reload", "stays_in_raft", b"stays_in_raft"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "families", b"families", "lines", b"lines", "reload", b"reload", "series", b"series", "stats", b"stats"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_stays_in_raft", b"_stays_in_raft", "error", b"error", "families", b"families", "lines", b"lines", "reload", b"reload", "series", b"series", "stats", b"stats", "stays_in_raft", b"stays_in_raft"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__stays_in_raft: _TypeAlias = _typing.Literal["stays_in_raft"]  # noqa: Y015
+    _WhichOneofArgType__stays_in_raft: _TypeAlias = _typing.Literal["_stays_in_raft", b"_stays_in_raft"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__stays_in_raft) -> _WhichOneofReturnType__stays_in_raft | None: ...
 
 Global___OrderOutcome: _TypeAlias = OrderOutcome  # noqa: Y015
 

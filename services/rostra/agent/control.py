@@ -24,9 +24,10 @@ from rostra.agent.node.roster import tcp_address
 from rostra.common.access.operations import GossipOperation
 from rostra.common.disk_threads import on_disk
 from rostra.common.model.members import MemberStatus
+from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.system import MAXRSS_UNIT_BYTES
-from rostra.errors import RostraError, Unsupported
+from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.v1.agent_pb2 import StreamLogsResponse
 from rostra.v1.processes_pb2 import ProcessOrder
 from rostra.version import VERSION
@@ -34,6 +35,7 @@ from rostra.version import VERSION
 log = logging.getLogger("rostra.agent")
 
 LEAVE_LIMIT_S: Final = 30.0
+NOT_REMOVED: Final = "not removed from the raft configuration; the other servers will remove this server"
 STOP_ANYWAY: Final = "The server keeps serving. To stop it anyway, send SIGTERM to its processes; the cluster may then lose its leader"
 
 
@@ -175,20 +177,55 @@ class Control:
 
     async def _leave_raft(self, is_for_all: bool) -> bool:
         """Returns whether consensus has confirmed that the server is still a member of Raft."""
-        consensus = self._consensus
-        if consensus is None and is_for_all:
-            consensus = await self._find_consensus()
-        if consensus is None:
-            return False
-        await self._pass_on_vote(consensus)
         try:
-            return await leave_raft(consensus, self.identity.id)
+            return await self._remove_from_raft(is_for_all)
         except RostraError as error:
             if is_for_all and isinstance(error, RemovalRefused):
                 log.warning("the leave has failed: this server keeps serving", extra={"reason": error})
                 raise RemovalRefused(f"Raft has not removed this server: {error}. {STOP_ANYWAY}") from None
-            log.warning("not removed from the raft configuration; the other servers will remove this server", extra={"reason": error})
+            log.warning(NOT_REMOVED, extra={"reason": error})
             return isinstance(error, RemovalRefused)
+
+    async def _remove_from_raft(self, is_for_all: bool) -> bool:
+        """Calls consensus directly if it can. A command also stops a consensus that only gossip reaches, so it must ask that one too."""
+        consensus = self._consensus
+        if consensus is None and is_for_all:
+            consensus = await self._find_consensus()
+        if consensus is not None:
+            await self._pass_on_vote(consensus)
+            try:
+                return await leave_raft(consensus, self.identity.id)
+            except RostraError as error:
+                if isinstance(error, RemovalRefused) or not (is_for_all and self._consensus_processes()):
+                    raise
+        return await self._order_removal() if is_for_all and self._consensus_processes() else False
+
+    async def _order_removal(self) -> bool:
+        """Makes consensus remove the server itself. Raises ``RemovalRefused`` unless it confirms that, or is down by then."""
+        outcomes = await self.node.order(ProcessOrder(leave_raft=True))
+        for outcome in outcomes.done.values():
+            if outcome.HasField("stays_in_raft"):
+                return outcome.stays_in_raft
+        if names := self._consensus_processes():
+            raise RemovalRefused(f"{names[0]} has not confirmed it ({outcomes.missed.get(names[0], 'no response')})")
+        raise Unavailable("consensus is down")
+
+    def _consensus_processes(self) -> list[str]:
+        """Returns the names of the other processes with consensus that are not known to have ended."""
+        ended = (ProcessState.DOWN.value, ProcessState.STOPPED.value)
+        listed = (each for each in self.node.listed() if "consensus" in each.roles and each.state not in ended)
+        return [each.name for each in listed if each.id != self.node.own.id]
+
+    async def leave_raft_on_order(self) -> bool:
+        """Removes the server for another process of the node. Returns whether it is still a member. Raises ``RemovalRefused``."""
+        assert self._consensus is not None
+        try:
+            return await leave_raft(self._consensus, self.identity.id)
+        except RemovalRefused:
+            raise
+        except RostraError as error:
+            log.warning(NOT_REMOVED, extra={"reason": error})
+            return False
 
     async def _find_consensus(self) -> Consensus | None:
         """Finds consensus without ``-consensus``: in the data directory, or in the node's process list."""

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 import pytest
@@ -14,9 +16,12 @@ from rostra.agent.departure import RemovalRefused, hand_over, leave_raft
 from rostra.agent.node.node import Node
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import Configuration, ConsensusStatus, Leadership, RaftMember
-from rostra.errors import Conflict, NoLeader, NotReady, RostraError, Timeout
+from rostra.errors import Conflict, NoLeader, NotReady, RostraError, Timeout, Unavailable
+from rostra.v1.processes_pb2 import NodeProcess
 from tests.support.builders import context_for, own_process
 from tests.support.virtual_time import in_virtual_time
+
+from .node.small_node import own, running
 
 OWN = RaftMember("id-1", "store-1", "n1", "127.0.0.1:8300", True)
 OTHER = RaftMember("id-2", "store-2", "n2", "127.0.0.2:8300", True)
@@ -204,3 +209,57 @@ async def test_the_leader_stays_when_an_observer_stops(flags, transfers):
     await control.stop()
     await process.wiring.close()
     assert servers.transfers == transfers
+
+
+class Unreachable(Servers):
+    async def get_status(self, timeout_s=1.0):
+        raise Unavailable("no such socket")
+
+
+@asynccontextmanager
+async def gateway_beside(consensus_process, direct):
+    """Yields the control of a gateway, which reaches the other process through gossip, and ``direct`` without it."""
+    async with running() as world:
+        await world.gossip()
+        control, gossip, _ = control_of(direct)
+        control.node = await world.node(own("gateway"))
+        await world.node(consensus_process)
+        await asyncio.sleep(1)
+        yield control, gossip
+
+
+def consensus_process(servers):
+    """``servers`` is None for a version that does not know the order."""
+    process = own("consensus")
+    process.leave_raft = servers and partial(leave_raft, servers, OWN.node_id)
+    process._stop = lambda: None
+    return process
+
+
+@pytest.mark.parametrize("direct", [None, Unreachable()])
+@pytest.mark.parametrize("servers", [Refusing(OWN, OTHER, refusal=Conflict("it would lose the quorum")), None])
+@in_virtual_time
+async def test_a_leave_stops_nothing_unless_a_running_consensus_confirms_it(servers, direct):
+    async with gateway_beside(process := consensus_process(servers), direct) as (control, gossip):
+        with pytest.raises(RemovalRefused, match=f"{servers.refusal if servers else 'not confirmed'}.*SIGTERM"):
+            await control.leave()
+        assert (control.is_leaving, process.is_leaving, gossip.left) == (False, False, None)
+
+
+@pytest.mark.parametrize("direct", [None, Unreachable()])
+@pytest.mark.parametrize("others", [(), (OTHER,)])
+@in_virtual_time
+async def test_a_consensus_that_only_gossip_reaches_removes_the_server_itself(others, direct):
+    servers = SlowToTakeOver(OWN, *others)
+    async with gateway_beside(consensus_process(servers), direct) as (control, gossip):
+        await control.leave()
+        assert (servers.removed, gossip.left["keeps_cluster"]) == (OWN if others else None, not others)
+
+
+@pytest.mark.parametrize(("state", "has_left"), [("down", True), ("stopped", True), ("unknown", False)])
+@in_virtual_time
+async def test_a_leave_skips_only_a_consensus_that_is_known_to_have_ended(state, has_left):
+    control, gossip, _ = control_of(Unreachable())
+    control.node.listed = lambda: [NodeProcess(id="other", name="consensus", roles=["consensus"], state=state)]
+    await asyncio.gather(control.leave(), return_exceptions=True)
+    assert (gossip.left is not None) == has_left

@@ -67,6 +67,9 @@ def compose(process: ProcessContext) -> Composition:
     process.wiring.handlers.merge(services.handlers)
     roles = [each.role for each in (gossip, consensus, catalog, local, dns, gateway) if each and runs(each.role.name)]
     node.node.own.attach([*roles, views.own_first] if views and views.own_first else roles, services.parts)
+    if consensus:
+        node.node.own.leave_raft = control.leave_raft_on_order
+        node.node.own.engine = consensus.role.consensus
     if consensus or catalog:  # an import blocks the event loop, and Raft must not wait for one
         load_early(process.settings.roles.run)
     public = gateway.doors if gateway else ()

@@ -1,8 +1,8 @@
 """The metrics port. If processes of one node have the same ``metrics_addr``, the first one listens there and answers for the whole node.
 
 ``/metrics`` has the text format of Prometheus. ``/health/live`` answers 200 while the event loop runs; it does not depend on a leader.
-``/health/ready`` answers 200 if every role is ready, otherwise 503 with the names of the roles that are not. With ``?voter``, a process
-with consensus also needs its vote. ``/health/connected`` also requires contact with a leader.
+``/health/ready`` answers 200 if every role is ready, otherwise 503 with the names of the roles that are not. With ``?voter``, the
+consensus among them also needs its vote. ``/health/connected`` also requires contact with a leader.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from rostra.agent.node.node import Node
+from rostra.agent.node.own import lacks_vote
 from rostra.agent.process import Role
 from rostra.common.accepting import Listener, as_streams
 from rostra.common.listening import bind_port, refusal
@@ -26,6 +27,7 @@ from rostra.common.telemetry.consul_names import NO_OTHERS, exposition
 from rostra.common.telemetry.metrics import TEXT_FORMAT
 from rostra.connecting.streams import write_if_open
 from rostra.errors import AddressTaken, RostraError
+from rostra.v1.processes_pb2 import NodeProcess
 
 if TYPE_CHECKING:
     from rostra.consensus.service.engine import Engine
@@ -140,9 +142,12 @@ class MetricsPort(_HttpPort):
         return exposition(await self._node.metrics() if self._is_shared else NO_OTHERS)
 
     def not_ready(self) -> list[str]:
-        others = [each for each in self._node.listed() if each.id != self._node.own.id] if self._is_shared else []
         waiting = dict.fromkeys(part.name for part in self._parts if not part.ready)
-        return [*waiting, *(each.name for each in others if each.state != ProcessState.RUNNING.value)]
+        return [*waiting, *(each.name for each in self._others() if each.state != ProcessState.RUNNING.value)]
+
+    def _others(self) -> list[NodeProcess]:
+        """Returns the other processes for which this port responds."""
+        return [each for each in self._node.listed() if each.id != self._node.own.id] if self._is_shared else []
 
     @property
     def _is_shared(self) -> bool:
@@ -165,7 +170,7 @@ class MetricsPort(_HttpPort):
             case b"/health/ready" | b"/health/connected":
                 if waiting := self.not_ready():
                     return "503 Service Unavailable", "text/plain", f"not ready: {', '.join(waiting)}\n".encode()
-                if query == b"voter" and self._engine is not None and self._engine.state in ("learner", "unconfigured"):
+                if query == b"voter" and (lacks_vote(self._engine) or any(each.lacks_vote for each in self._others())):
                     return "503 Service Unavailable", "text/plain", b"not ready: this server has no vote\n"
                 if path == b"/health/ready":
                     return "200 OK", "text/plain", b"ready\n"

@@ -28,6 +28,7 @@ from rostra.version import VERSION
 
 if TYPE_CHECKING:
     from rostra.agent.tokens import AgentTokens
+    from rostra.consensus.service.engine import Engine
 
 LAST_ANSWER_S: Final = 0.1
 """Time for the answer to the request that ends the process."""
@@ -63,6 +64,9 @@ class OwnProcess:
         self.waits_for = ""
         """Why the process is of no use yet, although its roles are ready."""
         self.pinned_cluster: Callable[[], str] = str
+        self.engine: Engine | None = None
+        self.leave_raft: Callable[[], Awaitable[bool]] | None = None
+        """Set in the process with consensus. Returns whether the server is still a member."""
         self.link_failures = 0
         self.gossip_heard_at_s = 0.0
         """The Unix time of the last message on the link."""
@@ -113,6 +117,7 @@ class OwnProcess:
             advertise_address=self._addresses.advertise,
             advertise_wan_address=self._addresses.advertise_wan,
             pinned_cluster=self.pinned_cluster(),
+            lacks_vote=self.started.is_set() and lacks_vote(self.engine),
         )
         for each in troubles.present():
             process.troubles.add(kind=each.kind, about=each.about, details=each.details)
@@ -160,6 +165,10 @@ class OwnProcess:
             case "metrics":
                 await take_turn("metrics of the process")
                 return own_metrics()
+            case "leave_raft":
+                if self.leave_raft is not None:
+                    await self.started.wait()
+                    return OrderOutcome(stays_in_raft=await self.leave_raft())
             case "leaving_ms":
                 self._stay_s = order.leaving_ms / 1000
             case "stop":
@@ -167,6 +176,11 @@ class OwnProcess:
             case _:
                 raise Unsupported("its version does not know this order")
         return OrderOutcome()
+
+
+def lacks_vote(engine: Engine | None) -> bool:
+    """Whether this is the consensus of a server that is not a voter."""
+    return engine is not None and engine.state in ("learner", "unconfigured")
 
 
 async def _logs(request: StreamLogsRequest) -> AsyncGenerator[OrderOutcome, None]:

@@ -24,6 +24,7 @@ from grpc import aio
 
 from rostra.agent.config.roles import CLIENT_ROLES, SERVER_ROLES, WITHOUT_DOOR
 from rostra.agent.config.values import ALL_ROLES
+from rostra.agent.departure import HANDOVER_S
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
 from rostra.agent.node.isolation import Isolation
@@ -71,7 +72,7 @@ LOOK_S: Final = 1.0
 REPEAT_AFTER: Final = 2
 """An unchanged list is sent after this many reports, to show that gossip is alive."""
 PROBE_S: Final = 2.0
-ANSWER_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "logs": None}
+ANSWER_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "leave_raft": HANDOVER_S + 5.0, "logs": None}
 """The time that the processes have for an order. For other orders it is ``SHORT_S``."""
 SHORT_S: Final = 2.0
 DOUBLED_S: Final = 3.0
