@@ -18,15 +18,15 @@ from msgspec import Struct
 
 from rostra.catalog.core.state import ApplyResult, CatalogState
 from rostra.catalog.driver.kept_answers import KeptAnswers
-from rostra.catalog.driver.publisher import MAX_PART_ENTRIES, EncodedDelta, Feed, Publisher
-from rostra.catalog.driver.topic_parts import TopicParts
+from rostra.catalog.driver.publisher import MAX_PART_ENTRIES, Audience, EncodedDelta, Feed, Publisher
+from rostra.catalog.driver.topic_parts import SILENT_RENAMES, TopicParts
 from rostra.catalog.driver.watched_keys import WatchedKeys
 from rostra.catalog.store.key_store import KeyChanges
 from rostra.catalog.store.topic_indexes import forgotten_name
 from rostra.catalog.store.topic_types import normalized, topic_entry
 from rostra.catalog.store.visibility import limited
 from rostra.common.access.caller import Caller
-from rostra.common.model.topics import ACCESS_TOPIC, SHARED_INDEX, Entry, Topic
+from rostra.common.model.topics import ACCESS_TOPIC, SHARED_INDEX, SOME_SESSIONS, Entry, Topic
 from rostra.common.rpc.time_slices import TimeSlice
 
 AccessListener: TypeAlias = Callable[[int, Collection[str] | None], None]
@@ -77,6 +77,11 @@ class Publications:
         self._waiting: dict[Topic, set[asyncio.Future[None]]] = {}
         self._watched_keys = WatchedKeys()
         self._changed: dict[Topic, dict[str, int]] = {}
+        """The keys that changed since the last ``flush``, each with the index of its last change."""
+        self._repeated: dict[Topic, set[str]] = {}
+        """Those of them that changed more than once."""
+        self._renamed_index = state.applied_index
+        """No node or service was renamed after this index."""
         self._deferred: dict[Topic, _Deferred] = {}
         """Topics that only lists have opened."""
         self._loading: dict[Topic, TopicParts] = {}
@@ -110,6 +115,8 @@ class Publications:
             self._watched_keys.add(topic)
             self._measure(topic)
             self._load_later(parts)
+        if isinstance(feed, Audience) and topic.kind in SILENT_RENAMES:
+            feed.renamed_index = self._renamed_index
         return feed
 
     def open_for_list(self, topic: Topic) -> Publisher:
@@ -183,11 +190,26 @@ class Publications:
         """Takes the changes of one log entry. The caller must call ``flush`` before its next await."""
         for topic, keys in applied.touched.items():
             if topic in self._topics or topic == ACCESS_TOPIC:
-                self._changed.setdefault(topic, {}).update(dict.fromkeys(keys, index))
+                self._note(topic, dict.fromkeys(keys, index))
             self.kept.changed(topic, index)
             self._wake(topic)
         if applied.keys:
             self._publish_keys(index, applied.keys)
+        if renamed := self._state.store.renamed:  # a later entry of the batch could undo the rename, which a resumed view may have seen
+            self._renamed_index = index
+            for topic in {topic for topic, _ in renamed if topic in self._topics}:
+                self._topics[topic].note_rename(index)
+            self.flush()
+
+    def _note(self, topic: Topic, keys: dict[str, int]) -> None:
+        if topic.kind in SOME_SESSIONS:  # they publish nothing about hidden entries, so a snapshot could not repair a view
+            self._publish_changed(topic, keys)
+        elif (changed := self._changed.get(topic)) is None:
+            self._changed[topic] = keys
+        else:
+            if repeated := changed.keys() & keys.keys():
+                self._repeated.setdefault(topic, set()).update(repeated)
+            changed.update(keys)
 
     def _publish_keys(self, index: int, changes: KeyChanges) -> None:
         """Publishes at once, so that who watches a key sees each of its values."""
@@ -219,6 +241,7 @@ class Publications:
                 self._defer(topic, keys)
             else:
                 self._publish_changed(topic, keys)
+        self._repeated.clear()
         while store.renamed:
             topic, key = store.renamed.pop()
             if (parts := self._topics.get(topic)) is not None:
@@ -254,13 +277,14 @@ class Publications:
 
     def _publish(self, topic: Topic, index: int, entries: Sequence[Entry]) -> None:
         if (parts := self._topics.get(topic)) is not None:
-            parts.publish(index, entries)
+            parts.publish(index, entries, self._repeated.get(topic, ()))
             self.count(topic)
 
     def reload(self, state: CatalogState) -> None:
         """Replaces the state. Every watcher gets a new snapshot of its topics."""
         self._state = state
-        self._changed = {}
+        self._changed, self._repeated = {}, {}
+        self._renamed_index = state.applied_index
         for topic in tuple(self._deferred):
             self._drop(topic)
         self.kept.forget_all()

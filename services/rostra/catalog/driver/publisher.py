@@ -125,6 +125,10 @@ class Publisher(_Watched):
         """The publisher itself; see ``Audience``."""
         return self
 
+    def can_continue(self, index: int) -> bool:
+        """Always true; see ``Audience``."""
+        return True
+
     @property
     def size(self) -> int:
         """About how many bytes of memory the publisher takes."""
@@ -287,15 +291,22 @@ class Audience(_Watched):
         super().__init__()
         self.topic = topic
         self.origin = origin
-        self._since = origin.index
+        self.since = origin.index
+        """The deltas up to this index may have entries that this audience must not see, or lack a removal that a resumed view needs."""
+        self.renamed_index = 0
+        """Up to this index, a rename may have changed what the audience sees, without a delta."""
         self._leave = origin.listen(self._tell)
 
+    def can_continue(self, index: int) -> bool:
+        """Whether the deltas after ``index`` are right for a view that has reached this index elsewhere."""
+        return index >= max(self.since, self.renamed_index)
+
     def catch_up(self, index: int) -> Sequence[EncodedDelta] | None:
-        """As ``Publisher.catch_up``. Deltas from before this audience came may have entries that it must not see."""
-        return None if index < self._since else self.origin.catch_up(index)
+        """As ``Publisher.catch_up``, for a view that resumes."""
+        return self.origin.catch_up(index) if self.can_continue(index) else None
 
     def after(self, index: int) -> Sequence[EncodedDelta] | None:
-        return None if index < self._since else self.origin.after(index)
+        return self.origin.after(index) if self.can_continue(index) else None
 
     def move(self, origin: Publisher) -> None:
         """Continues with a copy of the present origin."""
@@ -305,7 +316,7 @@ class Audience(_Watched):
     def begin_again(self, origin: Publisher) -> None:
         """Continues with an origin whose past is not that of this audience."""
         self.move(origin)
-        self._since = origin.index
+        self.since = origin.index
         self._tell()
 
     def close(self) -> None:

@@ -21,11 +21,13 @@ from rostra.catalog.store.topic_walks import in_key_order, is_large, walk
 from rostra.catalog.store.visibility import rules_below, sees_key, shows
 from rostra.common.access.caller import Caller
 from rostra.common.model.proto_topics import entry_to_proto
-from rostra.common.model.topics import KEY_KINDS, SOME_SESSIONS, Entry, Topic
+from rostra.common.model.topics import KEY_KINDS, SOME_SESSIONS, Entry, Topic, TopicKind
 from rostra.errors import Busy
 from rostra.v1 import catalog_stream_pb2
 
 NO_ROOM: Final = "the server has no memory left for another part of a topic: too many tokens see different parts of the catalog"
+SILENT_RENAMES: Final = SOME_SESSIONS | {TopicKind.SESSIONS, TopicKind.CHECKS}
+"""A new name of a node or service changes who may see entries of these topics, but not their index."""
 
 
 def encode_entry(entry: Entry) -> bytes:
@@ -188,24 +190,32 @@ class TopicParts:
     def _stop_steps(self) -> None:
         self._steps, self._meanwhile = None, {}
 
-    def publish(self, index: int, entries: Sequence[Entry]) -> None:
-        """Publishes changed entries of a topic that is not of keys."""
+    def publish(self, index: int, entries: Sequence[Entry], repeated: Collection[str] = ()) -> None:
+        """Publishes changed entries of a topic that is not of keys. ``repeated`` are the keys that changed more than once.
+
+        Such an entry may have been visible only between its changes, and a view may have got it from another server. A removal could
+        reveal a hidden name, so a part that omits the entry resumes no view from before this delta."""
         if self._steps is not None:
             self._meanwhile.update((entry.key, entry) for entry in entries)
         if self._whole is not None and not self._whole.is_loading:
             self._whole.publish(index, entries)
         for part, shown in self._divided(entries):
-            visible = []
+            visible, is_incomplete = [], False
             for entry, is_shown in zip(entries, shown, strict=True):
                 if is_shown:
                     visible.append(entry)
                 elif entry.key in part.publisher:
                     visible.append(Entry(entry.key, entry.index, None))
+                elif entry.key in repeated:
+                    is_incomplete = True
                 if is_shown or entry.value is None:
                     part.hidden.discard(entry.key)
                 else:
                     part.hidden.add(entry.key)
             self._note_hidden(part)
+            if is_incomplete:
+                for audience in part.members:
+                    audience.since = index
             if visible or self.topic.kind not in SOME_SESSIONS:
                 part.publisher.publish(index, visible)
 
@@ -227,11 +237,13 @@ class TopicParts:
                 publisher.publish(index, ())
 
     def reload(self) -> None:
-        """Reads the topic again, because the state was replaced. Every watcher gets a snapshot."""
+        """Reads the topic again, because the state was replaced. Every watcher gets a snapshot, unless it is certain to be current."""
         index = self._state().topics.of(self.topic)
         if self.topic.kind in KEY_KINDS:
             self.publish_keys(index, None)
             return
+        if self.topic.kind in SILENT_RENAMES:
+            self._revise()
         if self._unloaded or is_large(self._state().store, self.topic):
             self._unload()
             return
@@ -243,6 +255,11 @@ class TopicParts:
             self._note_hidden(part)
             part.publisher.reset(index, (entry for entry in entries if entry.key not in part.hidden))
 
+    def note_rename(self, index: int) -> None:
+        """Resumes no view with partial permissions from before this rename. Call it before the changes up to it are published."""
+        for audience in self._audiences():
+            audience.renamed_index = index
+
     def judge_again(self, key: str) -> None:
         """Follows a new name of the entry's node or service. Older servers do not raise the topic's index for that, so there can be no
         delta. If the entry's visibility changes, the watchers of all parts get a snapshot."""
@@ -252,12 +269,20 @@ class TopicParts:
             self._whole.listings.clear()  # they keep what each visible set has selected
         if self._steps is not None:
             self._meanwhile[key] = entry
-        members = [(part, audience, caller) for part in self._parts for audience, caller in part.members.items()]
-        if entry.value is None or all(shows(self.topic, entry, caller, state.store) != (key in part.hidden) for part, _, caller in members):
+        members = [(part, caller) for part in self._parts for caller in part.members.values()]
+        if entry.value is None or all(shows(self.topic, entry, caller, state.store) != (key in part.hidden) for part, caller in members):
             return
-        for _, audience, _ in members:
-            audience.revision += 1
+        self._revise()
         self.reload()
+
+    def _revise(self) -> None:
+        """Gives every watcher with partial permissions a snapshot, even if its view has the index of the topic."""
+        for audience in self._audiences():
+            audience.revision += 1
+
+    def _audiences(self) -> list[Audience]:
+        loading = [feed for feed in self._unloaded if isinstance(feed, Audience)]
+        return [*loading, *(audience for part in self._parts for audience in part.members)]
 
     def _unload(self) -> None:
         self._stop_steps()

@@ -103,9 +103,10 @@ class _Line:
 class _WatchedTopic:
     """One topic on the stream. It is live unless it waits in its line; ``cursor`` is then the index up to which it has been sent.
     ``snapshot`` is the snapshot in progress. ``may_share``: messages may be for other subscriptions too. ``example_of`` is the publisher
-    whose entries other subscriptions may take from this one. ``resume_index`` is the one that was offered while the feed was loading."""
+    whose entries other subscriptions may take from this one. ``resume_index`` is the one that was offered while the feed was loading.
+    ``ahead_index`` is the index of a view that came from a server further along the log, until the feed has reached it; else 0."""
 
-    __slots__ = ("cursor", "example_of", "feed", "forget", "line", "may_share", "resume_index", "revision", "snapshot")
+    __slots__ = ("ahead_index", "cursor", "example_of", "feed", "forget", "line", "may_share", "resume_index", "revision", "snapshot")
 
     def __init__(self, feed: Feed, line: _Line, forget: Callable[[], None], *, may_share: bool) -> None:
         self.feed = feed
@@ -113,10 +114,19 @@ class _WatchedTopic:
         self.forget = forget
         self.may_share = may_share
         self.cursor = 0
+        self.ahead_index = 0
         self.revision = feed.revision
         self.resume_index: int | None = None
         self.snapshot: Snapshot | None = None
         self.example_of: Publisher | None = None
+
+    def needs_snapshot(self) -> bool:
+        """Whether deltas cannot bring the view up to date, however many the feed has."""
+        if 0 < self.ahead_index <= self.feed.origin.index:
+            index, self.ahead_index = self.ahead_index, 0
+            if not self.feed.can_continue(index):
+                return True
+        return self.revision != self.feed.revision
 
 
 class WatchState:
@@ -169,6 +179,8 @@ class WatchState:
         line.long_name_bytes += name_bytes(feed.topic)
         forget = feed.listen(lambda: self._mark(number))
         subscription = self._subscriptions[number] = _WatchedTopic(feed, line, forget, may_share=may_share and number != 0)
+        if resume_index is not None and resume_index > feed.origin.index:
+            subscription.ahead_index = resume_index
         if not self._resume(number, subscription, resume_index):
             subscription.resume_index = resume_index if feed.origin.is_loading else None
             if feed.origin.is_loading and resume_index is None and self._prompt_barriers:
@@ -284,7 +296,7 @@ class WatchState:
     def _mark(self, number: int) -> None:
         subscription = self._subscriptions.get(number)
         # A snapshot in progress is finished first, because a watcher drops its parts only for another visible set.
-        if subscription is not None and subscription.snapshot is None and subscription.revision != subscription.feed.revision:
+        if subscription is not None and subscription.snapshot is None and subscription.needs_snapshot():
             self._start_over(number, subscription)
         self._dirty[number] = None
         self._wake()
