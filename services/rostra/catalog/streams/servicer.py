@@ -407,7 +407,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         try:
             caller: Caller | None = await self._access.caller(secret)
         except PermissionDenied as error:
-            if topic.kind is not TopicKind.ACCESS:
+            if topic != token_topic(digest(secret)):
                 watch.refuse(request.subscription, error)
                 return
             caller = None  # the answer is that the token may do nothing

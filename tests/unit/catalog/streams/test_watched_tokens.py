@@ -15,8 +15,9 @@ from rostra.catalog.streams import messages
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import AccessKind, Link, Policy, RemoveAccess, Role, SetAccess, Token
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.role_clients.catalog_stream import WatchStream
-from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest
+from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, Ended, Subscribe
 from rostra.common.role_clients.token_messages import TokenState, TokenStates, WatchTokens, read_grants
 from rostra.errors import BadRequest, Busy, PermissionDenied, Resync
 from rostra.views.callers import DownPolicy, Rights
@@ -26,6 +27,7 @@ from rostra.views.upstreams import FixedUpstreams, Upstream
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..guarded import POLICY, ROLE, settings, start, token
+from .watching import next_event
 
 WRITES = 'key_prefix "" { policy = "write" }'
 
@@ -178,3 +180,11 @@ async def test_too_many_tokens_end_the_stream(world: World, monkeypatch: pytest.
         await watch.send_tokens(WatchTokens({1: "a", 2: "b", 3: "c"}))
         with pytest.raises(error, match="at most 2 "):
             await states(watch)
+
+
+async def test_a_subscription_to_all_access_changes_with_an_unknown_token_is_refused(world: World) -> None:
+    async with world.streams.watch() as watch, asyncio.timeout(30):
+        await watch.send(Subscribe(1, ACCESS_TOPIC, token="unknown"))
+        ended = await next_event(watch)
+    assert isinstance(ended, Ended)
+    assert isinstance(ended.error, PermissionDenied)
