@@ -48,6 +48,22 @@ def test_bootstrap_expect_on_one_server_is_enough_and_a_leaderless_server_logs_w
     c.process.wait_for_line("an election needs 2 of 3 voters; waiting for a, b", LIMIT_S)
 
 
+@pytest.mark.parametrize("name", ["b", "renamed"])
+def test_a_server_that_is_re_created_before_the_bootstrap_counts_once(agents: Site, name: str) -> None:
+    flags = ("-server", "-bootstrap-expect=3", "-retry-interval=1s", '-hcl=gossip_lan { probe_interval = "3s" gossip_interval = "1s" }')
+    a = agents.agent("a", *flags, "-node-id=00000000-0000-4000-8000-000000000001")
+    former = agents.agent("b", *flags, f"-retry-join={a.lan}")
+    a.process.wait_for_line("found 2 of 3 servers: a, b", LIMIT_S)
+    c = agents.agent("c", *flags)
+    former.destroy()
+    b = agents.agent(name, *flags, *(() if name == "b" else (f"-retry-join={a.lan}",)), host=former.host)
+    if name != "b":
+        a.process.wait_for_line("the address belongs to node|found 2 of 3 servers: a, renamed|cluster bootstrapped", LIMIT_S)
+        assert "cluster bootstrapped" not in a.output
+    assert c.api.put(f"/v1/agent/join/{a.lan}").is_success
+    wait_for_one_cluster(a, b, c, voters=3)
+
+
 @pytest.mark.parametrize(("names", "number"), [("ab", signal.SIGTERM), ("abc", signal.SIGINT)])
 def test_dev_agents_that_list_each_other_keep_their_data_when_the_leader_restarts(agents: Site, names, number) -> None:
     servers = [agents.machine(name) for name in names]

@@ -271,6 +271,46 @@ async def test_an_admitted_server_neither_counts_for_a_bootstrap_nor_blocks_it(e
     assert len(world.clusters) == clusters
 
 
+@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("has_new_name", [False, True])
+@in_virtual_time
+async def test_a_server_that_is_re_created_while_gossip_lists_the_former_one_delays_the_bootstrap(seed: int, *, has_new_name: bool) -> None:
+    world = World(random.Random(seed), [3, 3, 3])
+    first, second, third = world.machines
+    former = Server(second.identity.id, "former" if has_new_name else second.name, second.name, 3)
+    second.lose_disk()
+    group = [first, second] if has_new_name else world.machines
+    for machine in group:
+        if has_new_name or machine is not second:
+            machine.sees = group if has_new_name else [first, third]
+            machine.others = lambda machine=machine: sorted([*Machine.others(machine), former])
+        machine.start()
+    await asyncio.sleep(5)
+    assert not any(each.promises.promised for each in world.machines)
+    for machine in group:
+        machine.gossip.others = partial(Machine.others, machine)
+    await world.connect(world.machines)
+    (configuration,) = world.clusters.values()
+    assert configuration.voters == {each.consensus.core.id for each in world.machines}
+
+
+@in_virtual_time
+async def test_a_server_that_is_re_created_between_its_status_and_the_first_promise_blocks_nothing() -> None:
+    world = World(random.Random(0), [3, 3, 3])
+    last = max(world.machines, key=lambda each: each.identity.id)
+
+    async def call(address: str, method: Callable[[Machine], Awaitable[Any]]) -> Any:
+        response = await World.call(world, address, method)
+        if method is Machine.status and address == last.name and len(world.disks) == 3:
+            last.lose_disk()
+            last.start()
+        return response
+
+    world.call = call
+    await world.connect(world.machines)
+    assert len(world.clusters) == 1
+
+
 @in_virtual_time
 async def test_a_single_server_starts_no_cluster_while_its_gossip_is_silent():
     world = World(random.Random(0), [1])

@@ -35,7 +35,7 @@ from rostra.consensus.peers.peers import Peers
 from rostra.consensus.raft.driver import Consensus
 from rostra.consensus.raft.servers import Server, Servers
 from rostra.consensus.raft.waiting import WaitLog
-from rostra.consensus.service.convert import configuration_from_proto, configuration_to_proto
+from rostra.consensus.service.convert import configuration_from_proto, configuration_to_proto, peer_from_proto
 from rostra.consensus.storage.storage import StorageFull
 from rostra.errors import Conflict, RostraError, Unavailable
 from rostra.v1 import raft_pb2
@@ -241,13 +241,17 @@ class Bootstrapper:
             _refuse_second_cluster({each: status for each, status in statuses.items() if status.leadership.leader not in ignored})
 
     async def _statuses(self, servers: Sequence[Server]) -> dict[Server, Status]:
-        """Raises ``Unavailable`` if a server does not respond and no other one has a cluster: the silent one may have one."""
+        """Raises ``Unavailable`` if a server does not respond and no other one has a cluster: the silent one may have one. A response of
+        another node counts only if it shows a cluster, because gossip still lists a re-created server as it was."""
         statuses: dict[Server, Status] = {}
         failures: list[str] = []
 
         async def ask(server: Server) -> None:
             try:
-                statuses[server] = await self._peers.ask_status(server.address)
+                status = await self._peers.ask_status(server.address)
+                if status.id.node_id != server.node_id and not status.cluster_id:
+                    raise Unavailable(f"the address belongs to node {status.id.node_id} now, not to {server.node_id}")
+                statuses[server] = status
             except RostraError as error:
                 failures.append(f"server {server.name} does not respond at {server.address}: {error}")
 
@@ -338,6 +342,8 @@ class Bootstrapper:
                     promises[peer] = self._promises.promised, self._promises.first_index
                 continue
             answer = await self._ask(server.address, server.node_id, None)
+            if answer.HasField("store") and peer_from_proto(answer.store) != peer:
+                raise Conflict(f"server {server.name} at {server.address} was re-created just now")
             if answer.reason == WAS_ADMITTED and peer not in wanted.voters:
                 continue
             if answer.reason:

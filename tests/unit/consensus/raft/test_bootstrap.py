@@ -300,6 +300,15 @@ async def test_promises_that_contradict_each_other_start_nothing_and_are_named(t
         assert first.role.consensus.core.cluster_id == ""
 
 
+async def test_an_address_counts_only_for_the_node_that_responds_there(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO", "rostra.consensus")
+    addresses = free_addresses(2)
+    members = [shown(1, addresses[0], 3), shown(2, addresses[1], 3), shown(3, addresses[1], 3)]
+    async with serving(tmp_path, 1, members, addresses[0], 3) as first, serving(tmp_path, 3, members, addresses[1], 3):
+        await until(lambda: "belongs to node n3 now, not to n2" in caplog.text or first.role.consensus.core.cluster_id)
+        assert not first.role.consensus.core.cluster_id
+
+
 @in_virtual_time
 async def test_a_single_server_searches_only_while_gossip_responds() -> None:
     class LateGossip(Gossip):
