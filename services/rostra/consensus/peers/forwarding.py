@@ -65,6 +65,7 @@ class Forwarder:
         self._wanted = asyncio.Event()
         self._callers_waiting = 0
         self._sending = asyncio.Lock()
+        self._senders: set[asyncio.Task[None]] = set()
         self._next = 1
         self._waiting: dict[int, asyncio.Future[Outcome]] = {}
 
@@ -78,10 +79,12 @@ class Forwarder:
         first, self._next = self._next, self._next + len(commands)
         futures: list[asyncio.Future[Outcome]] = [loop.create_future() for _ in commands]
         self._waiting.update(enumerate(futures, first))
+        # A write blocks while the leader hangs, and gRPC would end the stream for all callers if it were cancelled. So a task does it.
+        sender = loop.create_task(self._send(first, commands, only_in_term, level, timeout_s), name="consensus: forward proposals")
+        self._senders.add(sender)
+        sender.add_done_callback(self._senders.discard)
         try:
             async with asyncio.timeout_at(until):
-                # gRPC would end the stream, for all callers, if a write on it were cancelled.
-                await asyncio.shield(self._send(first, commands, only_in_term, level, timeout_s))
                 return [await each for each in futures]
         except TimeoutError:
             unknown = UnknownOutcome(f"the leader did not answer within {timeout_s:g} s")
@@ -95,10 +98,18 @@ class Forwarder:
                 self._waiting.pop(number, None)
 
     async def _send(self, first: int, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> None:
+        """Sends the commands, unless they were given up meanwhile. The caller gets an error through the future of the first one."""
         async with self._sending:
-            if self._stream is None:
-                raise NotLeader(self._leader.node_id)
-            await self._stream.send(first, commands, only_in_term, level, timeout_s)
+            future = self._waiting.get(first)
+            if future is None or future.done():
+                return
+            try:
+                if self._stream is None:
+                    raise NotLeader(self._leader.node_id)
+                await self._stream.send(first, commands, only_in_term, level, timeout_s)
+            except RostraError as error:
+                if not future.done():
+                    future.set_exception(error)
 
     def keep_open(self) -> bool:
         """Has ``run`` open the stream again if it broke. Returns whether it is open now."""
@@ -137,7 +148,7 @@ class Forwarder:
             await asyncio.sleep(self._peers.pause_s(failures))
 
     def give_up(self, reason: str) -> None:
-        """Answers every proposal that was sent but not decided yet with ``UnknownOutcome``."""
+        """Answers every undecided proposal, also one that waits to be sent, with ``UnknownOutcome``."""
         for future in self._waiting.values():
             if not future.done():
                 future.set_result(UnknownOutcome(reason))

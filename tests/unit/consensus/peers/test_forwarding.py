@@ -155,6 +155,7 @@ class Slow(consensus_pb2_grpc.ConsensusServiceServicer):
 
     def __init__(self) -> None:
         self.reads = asyncio.Event()
+        self.received: list[bytes] = []
 
     async def Propose(  # noqa: N802 (gRPC's name)
         self, requests: AsyncIterator[consensus_pb2.ProposeRequest], _: object
@@ -163,6 +164,7 @@ class Slow(consensus_pb2_grpc.ConsensusServiceServicer):
         await self.reads.wait()
         async for request in requests:
             if request.HasField("batch"):
+                self.received += [one.data for one in request.batch.proposals]
                 results = [consensus_pb2.ProposalResult(sequence=one.sequence, index=1, term=1) for one in request.batch.proposals]
                 yield consensus_pb2.ProposeResponse(results=consensus_pb2.ProposalResults(results=results))
 
@@ -192,6 +194,24 @@ async def test_a_caller_that_gives_up_while_the_leader_is_slow_disturbs_no_other
         (outcome,) = await forwarder.propose([b"a"], 0, 1, 30.0)
     assert isinstance(outcome, Committed)
     assert way.attempts == 1
+    running.cancel()
+    await asyncio.wait([running])
+
+
+async def test_proposals_behind_a_blocked_write_are_given_up_and_never_sent(slow: tuple[Slow, aio.Channel]) -> None:
+    leader, channel = slow
+    way: Any = LateWay(0, channel)
+    forwarder = Forwarder(way, LEADER)
+    running = asyncio.create_task(forwarder.run())
+    await until(forwarder.keep_open)
+    proposals = [asyncio.create_task(forwarder.propose(commands, 0, 1, 600.0)) for commands in ([bytes(500_000)] * 24, [b"small"])]
+    await until(forwarder._sending.locked)
+    forwarder.give_up("another server has become leader")
+    async with asyncio.timeout(30):
+        assert {type(outcome) for outcomes in await asyncio.gather(*proposals) for outcome in outcomes} == {UnknownOutcome}
+        leader.reads.set()
+        assert await forwarder.propose([b"later"], 0, 1, 30.0) == [Committed(1, 1)]
+    assert b"small" not in leader.received
     running.cancel()
     await asyncio.wait([running])
 
