@@ -2,12 +2,14 @@
 
 Every server watches its own ``stalls``, and reports the trouble ``not_applying``. A stalled leader asks the other voters how they are. It
 hands over to one that has no hindrance, and whose longest recent wait is at most half its own. So it stays if all servers are slow.
+Writes pause until the successor has the whole log, so a server that has been behind for ``STALL_S`` is no successor.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 
@@ -47,6 +49,8 @@ class Succession:
         self._hand_over = hand_over
         self._elects = elects
         self._told: set[str] = set()
+        self._committed: deque[int] = deque([0], maxlen=round(STALL_S / LOOK_S))
+        """The commit index at each look of the last ``STALL_S``, the oldest first."""
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -56,6 +60,7 @@ class Succession:
                 while True:
                     await next_beat(LOOK_S)
                     self._engine.state_machines.look(asyncio.get_running_loop().time())
+                    self._committed.append(self._engine.view.commit_index)
                     self._report_trouble()
                     if (part := self._reason()) is None:
                         self._told.clear()
@@ -92,16 +97,20 @@ class Succession:
     async def _successor(self, part: Part) -> PeerId | None:
         view = self._engine.view
         others = sorted(view.configuration.voters - {view.id})
-        answers = await asyncio.gather(*map(self._progress_of, others))
-        found = {peer: answer for peer, answer in zip(others, answers, strict=True) if answer is not None}
+        long_committed, last_committed = self._committed[0], self._committed[max(0, len(self._committed) - 2)]
+        answers = await asyncio.gather(*map(self._status_of, others))
+        statuses = {peer: answer for peer, answer in zip(others, answers, strict=True) if answer is not None}
+        found = {peer: _progress(status) for peer, status in statuses.items()}
         votes = sum(not answer.cannot_write for answer in found.values()) + (not part.stops_writes)
         if self._elects and votes < majority(len(others) + 1):
             return None
         limit_ms = max(self._stalls.stalled_s, STALL_S) * 1000 / 2
         fit = [peer for peer, answer in found.items() if not answer.hindrance and answer.longest_wait_ms <= limit_ms]
-        return min(fit, key=lambda peer: found[peer].longest_wait_ms, default=None)
+        reached = {peer: statuses[peer].leadership.commit_index for peer in fit}
+        current = [peer for peer in fit if reached[peer] >= long_committed]
+        return min(current, key=lambda peer: (reached[peer] < last_committed, found[peer].longest_wait_ms), default=None)
 
-    async def _progress_of(self, peer: PeerId) -> consensus_pb2.ServerProgress | None:
+    async def _status_of(self, peer: PeerId) -> Status | None:
         """None if the server does not answer, or does not follow this leader."""
         try:
             status = await self._ask(peer, ASK_S)
@@ -109,13 +118,17 @@ class Succession:
             return None
         if status.id.store_id != peer.store_id or status.leadership.term != self._engine.leadership.term:
             return None
-        if status.HasField("progress"):
-            return status.progress
-        is_full = "disk_full" in status.stats  # all that a server before version 0.4 tells
-        return consensus_pb2.ServerProgress(hindrance="full" if is_full else "", cannot_write=is_full, longest_wait_ms=round(STALL_S * 500))
+        return status
 
     def _tell(self, message: str, reason: str) -> None:
         """Logs a message once for each stall."""
         if message not in self._told:
             self._told.add(message)
             log.warning(message, extra={"reason": reason})
+
+
+def _progress(status: Status) -> consensus_pb2.ServerProgress:
+    if status.HasField("progress"):
+        return status.progress
+    is_full = "disk_full" in status.stats  # all that a server before version 0.4 tells
+    return consensus_pb2.ServerProgress(hindrance="full" if is_full else "", cannot_write=is_full, longest_wait_ms=round(STALL_S * 500))

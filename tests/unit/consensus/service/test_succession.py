@@ -95,6 +95,25 @@ async def test_a_stalled_leader_hands_over_once_to_the_server_that_is_well(fault
         assert (reported(), well.core.term, leader.state_machines.stalls.hindrance) == ([], term + 1, None)
 
 
+@pytest.mark.parametrize(("behind_s", "has_choice"), [(2.0, True), pytest.param(5.0, False, marks=pytest.mark.ci)])
+@in_virtual_time
+async def test_a_follower_that_cannot_catch_up_is_no_successor(behind_s: float, *, has_choice: bool) -> None:
+    async with raft(writes=True) as (network, leader):
+        lagging, other = network.others(leader)
+        deliver, targets = lagging.deliver, set()
+        lagging.deliver = lambda batch: deliver([each for each in batch if not getattr(each, "entries", ())])
+        network.catalogs[other].has_gossip = has_choice
+        network.disks[other].takes_s = 0.7  # so the lagging one has the shorter waits
+        await asyncio.sleep(behind_s)
+        network.disks[other].takes_s = 0.0
+        full_disk(network, leader, lasts=True)
+        for _ in range(round(WITHIN_S * 10)):
+            targets.add(leader.core.transfer_target)
+            await asyncio.sleep(0.1)
+        assert lagging.core.id not in targets
+        assert (other if has_choice else leader).state == "leader"
+
+
 @pytest.mark.ci
 @each_fault
 @pytest.mark.parametrize("count", [1, 3])
