@@ -26,6 +26,7 @@ CORES = {
     " acl/logins/addresses acl/logins/bindings acl/logins/keys acl/logins/oidc_state acl/logins/settings "
     "acl/logins/web_tokens backup/backup cluster/reconcile cluster/server_health console/change_lists console/finder console/history "
     "console/impact console/locks console/overview console/rows console/window driver/watched_keys driver/publisher streams/watch_stream "
+    "driver/state_age "
     "serving/key_reads serving/transaction_reads queries/results serving/access_reads "
     "selection/pages selection/selector selection/sieve serving/command_rights sessions/timers backup/retention "
     "sessions/timer_queue agentless/timers",

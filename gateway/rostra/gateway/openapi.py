@@ -40,7 +40,7 @@ DESCRIPTIONS: Final = {
     "stale": "Respond immediately from this agent's cache, even without a leader.",
     "consistent": "The leader confirms its leadership with a quorum first.",
     "leader": "The default: linearizable under the leader's lease.",
-    "max_stale": "Allow a stale read unless the last leader contact is older than this. Only for catalog and health reads.",
+    "max_stale": "Allow a stale read unless the data is older than this. Only for catalog and health reads.",
     "segment": "There are no network segments: with this parameter the list is empty.",
     "index": "X-Consul-Index of the previous response: block until the index changes.",
     "wait": "Maximum time to block, with a unit: 10s, 5m.",

@@ -1532,7 +1532,7 @@ class Contact(_message.Message):
     known_leader: _builtins.bool
     """Whether it knows a leader."""
     last_contact_ms: _builtins.int
-    """Milliseconds since it heard from the leader; 0 on the leader itself."""
+    """Milliseconds since it was known to have applied all that the leader had committed; 0 on a leader that keeps up with its log."""
     applied_index: _builtins.int
     """Last entry it has applied."""
     leader: _builtins.str

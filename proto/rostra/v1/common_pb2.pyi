@@ -331,7 +331,7 @@ class ReadMeta(_message.Message):
     known_leader: _builtins.bool
     """Whether the responding server knew a leader."""
     last_contact_ms: _builtins.int
-    """Milliseconds since the responding server heard from the leader; 0 on the leader itself."""
+    """Milliseconds since the responding server had applied all that the leader had committed; 0 on a leader that keeps up with its log."""
     consistency: Global___Consistency.ValueType
     """The consistency mode that was used."""
     may_hide: _builtins.bool

@@ -752,6 +752,7 @@ class Leadership(_message.Message):
     LAST_CONTACT_MS_FIELD_NUMBER: _builtins.int
     COMMIT_INDEX_FIELD_NUMBER: _builtins.int
     NEEDS_NO_LEADER_FIELD_NUMBER: _builtins.int
+    NEEDED_INDEX_FIELD_NUMBER: _builtins.int
     term: _builtins.int
     """Current term."""
     leader: _builtins.str
@@ -766,6 +767,8 @@ class Leadership(_message.Message):
     """Index of the newest committed entry that this server knows."""
     needs_no_leader: _builtins.bool
     """Nobody leads, but this server takes reads and writes all the same. Only with the log on etcd."""
+    needed_index: _builtins.int
+    """A state that has applied this index is as fresh as last_contact_ms says. This server may not have the entry yet. 0: not told."""
     def __init__(
         self,
         *,
@@ -776,10 +779,11 @@ class Leadership(_message.Message):
         last_contact_ms: _builtins.int = ...,
         commit_index: _builtins.int = ...,
         needs_no_leader: _builtins.bool = ...,
+        needed_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "is_leader", b"is_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "needs_no_leader", b"needs_no_leader", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "is_leader", b"is_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "needed_index", b"needed_index", "needs_no_leader", b"needs_no_leader", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

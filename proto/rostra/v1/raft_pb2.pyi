@@ -354,6 +354,7 @@ class AppendRequest(_message.Message):
     READ_GRANT_FIELD_NUMBER: _builtins.int
     COMMON_LEVEL_FIELD_NUMBER: _builtins.int
     CLOCK_MS_FIELD_NUMBER: _builtins.int
+    NEEDED_INDEX_FIELD_NUMBER: _builtins.int
     previous_log_index: _builtins.int
     """Index of the entry before the first."""
     previous_log_term: _builtins.int
@@ -366,6 +367,8 @@ class AppendRequest(_message.Message):
     """Highest level of commands (see common.proto) that every member has told the leader that it understands; 0: not known."""
     clock_ms: _builtins.int
     """The median of the servers' wall clocks, in Unix milliseconds; 0: not told."""
+    needed_index: _builtins.int
+    """No entry after this index is committed. Unlike commit_index, it does not depend on what the receiver has. 0: not told."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogEntry]:
         """In order, consecutive."""
@@ -385,10 +388,11 @@ class AppendRequest(_message.Message):
         read_grant: Global___ReadGrant | None = ...,
         common_level: _builtins.int = ...,
         clock_ms: _builtins.int = ...,
+        needed_index: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read_grant", b"read_grant"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clock_ms", b"clock_ms", "commit_index", b"commit_index", "common_level", b"common_level", "entries", b"entries", "previous_log_index", b"previous_log_index", "previous_log_term", b"previous_log_term", "read_grant", b"read_grant", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clock_ms", b"clock_ms", "commit_index", b"commit_index", "common_level", b"common_level", "entries", b"entries", "needed_index", b"needed_index", "previous_log_index", b"previous_log_index", "previous_log_term", b"previous_log_term", "read_grant", b"read_grant", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

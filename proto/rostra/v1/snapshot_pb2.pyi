@@ -102,7 +102,7 @@ class SnapshotDescription(_message.Message):
     known_leader: _builtins.bool
     """Whether the responding server knew a leader."""
     last_contact_ms: _builtins.int
-    """Milliseconds since the responding server heard from the leader; 0 on the leader itself."""
+    """Milliseconds since the responding server had applied all that the leader had committed; 0 on a leader that keeps up with its log."""
     is_sealed: _builtins.bool
     """Whether the file is encrypted."""
     def __init__(

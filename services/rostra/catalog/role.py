@@ -201,7 +201,7 @@ class CatalogRole:
 
     def _build_state_machine(self, hint: HintReader | None) -> None:
         consensus, hold_s, rng = self._consensus, self._settings.hold_s, self._rng
-        self.leadership = LeadershipWatch(consensus, time.monotonic, rng)
+        self.leadership = LeadershipWatch(consensus, lambda: self.driver.applied, time.monotonic, rng)
         self._links = ServerLinks(self._identity, self.leadership.configurations, self._connect)
         self.driver = CatalogDriver(
             consensus,
@@ -411,6 +411,7 @@ class CatalogRole:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self.driver.run(), name="catalog: log")
                 tasks.create_task(self.leadership.run(), name="catalog: leadership")
+                tasks.create_task(self.leadership.report_catching_up(self.stream_servicer.tell_contact), name="catalog: new leaders")
                 tasks.create_task(self.writes.run(), name="catalog: writes")
                 tasks.create_task(self._authors.run(), name="catalog: authors")
                 tasks.create_task(self.reads.run(), name="catalog: reads")

@@ -16,5 +16,6 @@
 ``topic_parts``     the publishers of one topic: tokens that see the same share one
 ``read_rounds``     waits until the state is as fresh as a read demands
 ``leadership``      the current leader, as consensus reports it; ``configurations`` has the servers
+``state_age``       the time since the state was last known to have every committed entry
 ``log_time``        notices steps of the wall clock, and a log that is dated ahead
 """

@@ -3,28 +3,37 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog.driver.configurations import Configurations
+from rostra.catalog.driver.state_age import REPORT_S, StateAge
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.consensus import ConsensusClient, Leadership
 from rostra.common.rpc.back_off import BackOff
 from rostra.errors import RostraError
+from rostra.views.applied_index import AppliedIndex
 
 NO_LEADER: Final = Leadership()
+UNKNOWN_AGE_MS: Final = 100 * 365 * 86_400_000
+"""The age of a state that was never known to be current. Clients convert it to nanoseconds in a signed 64-bit integer."""
 
 
 class LeadershipWatch:
     """The current leadership. While consensus is unreachable, ``current`` has no leader."""
 
-    def __init__(self, consensus: ConsensusClient, clock: Callable[[], float], rng: random.Random) -> None:
+    def __init__(
+        self, consensus: ConsensusClient, applied: Callable[[], AppliedIndex], clock: Callable[[], float], rng: random.Random
+    ) -> None:
         self.current = NO_LEADER
         self.configurations = Configurations(consensus)
         self._consensus = consensus
         self._clock = clock
         self._rng = rng
+        self._applied = applied
+        self._age = StateAge(is_remote=consensus.near_log is None)
         self._heard = False
         self._heard_at = clock()
         self._leaderless_since: float | None = clock()
@@ -53,13 +62,32 @@ class LeadershipWatch:
         """How fresh this server is now."""
         current = self.current
         elapsed_ms = 0 if current.is_leader else round((self._clock() - self._heard_at) * 1000)
+        age_ms: float = current.last_contact_ms + elapsed_ms
+        if current.needed_index:
+            age_ms = max(age_ms, 1000 * self._age.age_s(self._applied().index, self._clock(), leads=current.is_leader))
         return Contact(
             known_leader=self._leaderless_since is None,
-            last_contact_ms=current.last_contact_ms + elapsed_ms,
+            last_contact_ms=round(min(age_ms, UNKNOWN_AGE_MS)),
             applied_index=applied_index,
             leader=current.leader,
             leader_address=current.leader_address,
         )
+
+    async def report_catching_up(self, report: Callable[[], None]) -> None:
+        """Runs until cancelled: calls ``report`` when the state has caught up with a new leader. Its age falls only then."""
+        changed = asyncio.Event()
+        forget = self.listen(changed.set)
+        try:
+            while True:
+                await changed.wait()
+                changed.clear()
+                if self._applied().index < self.current.needed_index:
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(REPORT_S):  # then the regular report is due
+                            await self._applied().wait_for(self.current.needed_index)
+                        report()
+        finally:
+            forget()
 
     def patience_s(self, hold_s: float) -> float:
         """How long a request should wait for a leader: the hold time, less the time that there has been no leader. So requests fail at once
@@ -75,6 +103,7 @@ class LeadershipWatch:
 
     def _take(self, leadership: Leadership) -> None:
         old, self.current, self._heard_at, self._heard = self.current, leadership, self._clock(), True
+        self._age.reported(leadership.needed_index, leadership.last_contact_ms / 1000, self._applied().index, self._heard_at)
         if leadership.leader:
             self._leaderless_since = None
         elif self._leaderless_since is None:
@@ -85,7 +114,8 @@ class LeadershipWatch:
     def _lose(self) -> None:
         """Forgets the leader after the stream to consensus broke. ``last_contact_ms`` continues to grow."""
         old, self._heard = self.current, False
-        self.current = lost = Leadership(term=old.term, last_contact_ms=old.last_contact_ms)
+        self.current = lost = Leadership(term=old.term, last_contact_ms=old.last_contact_ms, needed_index=old.needed_index)
+        self._age.stream_ended()
         if self._leaderless_since is None:
             self._leaderless_since = self._clock()
         if _leader_of(old) != _leader_of(lost):

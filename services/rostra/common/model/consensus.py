@@ -143,6 +143,8 @@ class Leadership(Struct, frozen=True):
     commit_index: int = 0
     needs_no_leader: bool = False
     """Nobody leads, but the server takes reads and writes all the same. Only with the log on etcd."""
+    needed_index: int = 0
+    """A state that has applied this index is as fresh as ``last_contact_ms`` says. 0: not told, as by consensus up to version 0.11."""
 
 
 class RaftMember(Struct, frozen=True):

@@ -24,8 +24,9 @@ class Consistency(enum.Enum):
 
 
 class Contact(Struct, frozen=True):
-    """How fresh a server is. ``last_contact_ms`` is 0 on the leader itself. ``leader`` is a node name or empty. ``caught_up``: the server
-    has been as fresh as the leader at least once since it started. Before that, things may exist that it does not show.
+    """How fresh a server is. ``last_contact_ms`` is the age of its state; 0 on a leader that keeps up with its log.
+    ``leader`` is a node name or empty. ``caught_up``: the server has been as fresh as the leader at least once since it started.
+    Before that, things may exist that it does not show.
     ``next_within_ms``: when its next report is due on a Watch stream; 0: in a second. ``clock_ms``: its wall clock; 0: not told.
     ``hindrance``: why it cannot reach barriers now, unless that is only the lack of a leader."""
 

@@ -337,6 +337,7 @@ def _leadership(message: consensus_pb2.Leadership) -> Leadership:
         is_leader=message.is_leader,
         last_contact_ms=message.last_contact_ms,
         commit_index=message.commit_index,
+        needed_index=message.needed_index,
     )
 
 

@@ -64,7 +64,7 @@ class AppendRequest(Header, frozen=True, tag=True):
     ``round`` increases with each turn in which the leader sends appends, so that a response identifies the send time that it confirms.
     ``NO_ANSWER``: the peer does not respond. ``grant``: the peer's read grant; None ends it. ``common_level``: the highest command
     level that every member has told the leader that it understands; 0 if the leader does not know. ``clock_ms``: the servers' wall clock
-    (``WallClocks``); 0 if the leader does not tell.
+    (``WallClocks``); 0 if the leader does not tell. ``needed_index``: as ``Core.needed_index``; 0 if the leader does not tell.
     """
 
     round: int
@@ -75,6 +75,7 @@ class AppendRequest(Header, frozen=True, tag=True):
     grant: ReadGrant | None = None
     common_level: int = 0
     clock_ms: int = 0
+    needed_index: int = 0
 
 
 class AppendResponse(Header, frozen=True, tag=True):

@@ -107,6 +107,8 @@ class Core:
         self.role = Role.FOLLOWER
         self.leader: PeerId | None = None
         self.leader_contact_at = -math.inf
+        self._announced_index = 0
+        """The leader's ``needed_index`` at the last contact."""
         self.dropped = 0
         """The number of ignored messages: for another cluster or store, or with entries that do not fit together."""
         self.cannot_write = False
@@ -186,6 +188,11 @@ class Core:
     def deliverable_index(self) -> int:
         """The last index that is committed and on this server's disk. So the state machine is never ahead of the log on the same server."""
         return min(self.commit_index, self.log.stable_index)
+
+    @property
+    def needed_index(self) -> int:
+        """No entry after this index was committed at the last contact with the leader. A follower may not have the entry yet."""
+        return max(self.commit_index, self._term_start_index if self.role is Role.LEADER else self._announced_index)
 
     @property
     def deadline(self) -> float:
@@ -901,6 +908,8 @@ class Core:
         promise_s = self._hear_leader(request.sender, now)
         self._held_grant.stated(request.term, request.round, request.grant, now)
         self._common_level = request.common_level
+        # Heartbeats of a leader up to version 0.11 announce only what this server has acknowledged. Its appends announce more.
+        self._announced_index = request.needed_index or max(self._announced_index, request.commit_index, previous + len(entries))
         self.wall.heard(request.sender, request.clock_ms, now)
         if entries and self.log.unstable_bytes > self.options.max_unstable_bytes:
             return  # The disk is too slow. Dropping the append is safe, since the leader repeats it.
@@ -1179,6 +1188,7 @@ class Core:
                 grant=self._grants.of(peer),
                 common_level=self._common_level,
                 clock_ms=self.wall.agreed_ms,
+                needed_index=self.needed_index,
             )
         )
         progress.sent(round_, previous + len(entries), size_of(entries), self.commit_index)
@@ -1202,6 +1212,7 @@ class Core:
                 grant=None if round_ == NO_ANSWER else self._grants.of(peer),
                 common_level=self._common_level,
                 clock_ms=self.wall.agreed_ms,
+                needed_index=self.needed_index,
             )
         )
 

@@ -42,6 +42,8 @@ log = logging.getLogger("rostra.consensus")
 
 DUTIES_S: Final = 0.5
 """Interval of the checks for a snapshot and a silent etcd."""
+UNKNOWN_END: Final = 2**63
+"""An index that no state reaches."""
 NOBODY: Final = Leadership(0, None, "", "", is_leader=False)
 
 
@@ -327,6 +329,12 @@ class EtcdConsensus:
         if self._leadership.value.is_leader:
             return 0.0
         return asyncio.get_running_loop().time() - self._access.answered_at
+
+    @property
+    def needed_index(self) -> int:
+        """As ``Engine.needed_index``. etcd may renew leases while this server cannot read the log, whose end is then unknown."""
+        knows_end = self._follower.is_following and not (self._access.refusal or self._access.is_stuck)
+        return self.view.log.last_index if knows_end else UNKNOWN_END
 
     @property
     def state(self) -> str:

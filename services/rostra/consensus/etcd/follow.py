@@ -48,6 +48,11 @@ class Follower:
         self._problem = ""
         self._page = PAGE
 
+    @property
+    def is_following(self) -> bool:
+        """Whether the log has reached its end in etcd, and a watch brings what is appended."""
+        return self.state.is_current and self._changes is not None
+
     async def caught_up(self) -> None:
         """Waits until the log can be appended to. That needs its end."""
         while not self.state.is_current:

@@ -30,7 +30,7 @@ def message_to_proto(message: Message, into: raft_pb2.RaftMessage | None = None)
             body = to.append_request
             body.round, body.previous_log_index, body.previous_log_term = message.round, message.previous_index, message.previous_term
             body.commit_index, body.common_level = message.commit_index, message.common_level
-            body.clock_ms = message.clock_ms
+            body.clock_ms, body.needed_index = message.clock_ms, message.needed_index
             for entry in message.entries:
                 body.entries.add(index=entry.index, term=entry.term, kind=_KIND[entry.kind], time_ns=entry.time_ns, data=entry.data)
             if message.grant is not None:
@@ -109,6 +109,7 @@ def _append_request(head: Head, message: raft_pb2.RaftMessage) -> Message:
         grant=_read_grant(body.read_grant) if body.HasField("read_grant") else None,
         common_level=body.common_level,
         clock_ms=check_count(body.clock_ms),
+        needed_index=check_count(body.needed_index),
     )
 
 

@@ -469,6 +469,11 @@ class Consensus:
         """Seconds since the last message from the leader: 0 on the leader, infinity if there was none."""
         return 0.0 if self.core.role is Role.LEADER else self._clock() - self.core.leader_contact_at
 
+    @property
+    def needed_index(self) -> int:
+        """As ``Engine.needed_index``."""
+        return self.core.needed_index
+
     def contact_ages_s(self) -> dict[PeerId, float]:
         """On the leader: seconds since the last answer of each peer."""
         now = self._clock()

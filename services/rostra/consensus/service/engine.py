@@ -109,6 +109,11 @@ class Engine(Protocol):
         """Seconds since this server last heard from the leader: 0 on the leader, infinity if never."""
         ...
 
+    @property
+    def needed_index(self) -> int:
+        """A state that has applied this index is as fresh as ``last_contact_s`` says. This server may not have the entry yet."""
+        ...
+
 
 class Membership(Protocol):
     """The operators' part of ``ConsensusService``. The requests stay messages, since a server may pass them on to the leader."""

@@ -57,7 +57,7 @@ DISCOVERY = (
         "ACL token that registers containers. Defaults to the token for services in configuration files.", field="containers.token",
         secret=True),
     Key(WORKS, "discovery_max_stale", DURATION, 0.0,
-        "Catalog and health reads without a consistency mode are stale reads, until the last leader contact is older than this; 0 disables "
+        "Catalog and health reads without a consistency mode are stale reads, until the data is older than this; 0 disables "
         "this.", field="queries.discovery_max_stale_s", minimum=0),
     Key(WORKS, "watches", Kind.LIST, (), "Programs to run, or URLs to call, when a key, a service, a check or a node changes.",
         reloadable=True),

@@ -1,0 +1,72 @@
+"""Measures the age of the state: the time since it was last known to have every committed entry (docs/design/failover.md). Pure.
+
+Heartbeats alone do not show that, because they continue while a disk is full or the catalog lags. So each report of consensus names the
+index that the leader had committed at the last contact, and that contact counts only when the state has applied the index.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from typing import Final
+
+from msgspec import Struct
+
+REPORT_S: Final = 1.0
+"""Consensus sends a report at least this often."""
+MAX_PENDING: Final = 64
+"""Most reports that wait for the state. A further one replaces the newest, which can only overstate the age."""
+
+
+class _Report(Struct, frozen=True):
+    index: int
+    contact_at: float
+    """The time of the contact at which the leader had committed nothing after ``index``."""
+    pending_since: float
+    """When this report was sent, or the first one that it has replaced."""
+
+
+class StateAge:
+    """``is_remote``: consensus is another process, so one of the two can stop while the other one runs."""
+
+    def __init__(self, *, is_remote: bool) -> None:
+        self._is_remote = is_remote
+        self._reached = _Report(0, -math.inf, -math.inf)
+        """The newest report whose index the state has applied."""
+        self._pending: deque[_Report] = deque()
+        """The later reports, with rising indexes."""
+        self._read_at: float | None = None
+        """When the last report was read; None if the next one is the first of its stream."""
+        self._sent_at = -math.inf
+        """When the last report was sent, as far as that is known."""
+
+    def reported(self, needed_index: int, last_contact_s: float, applied_index: int, now: float) -> None:
+        """Takes a report of consensus."""
+        self._settle(applied_index)
+        self._sent_at = min(now, self._sent_at + REPORT_S) if self._may_have_queued(now) else now
+        self._read_at = now
+        pending_since = self._sent_at
+        while self._pending and (self._pending[-1].index >= needed_index or len(self._pending) >= MAX_PENDING):
+            pending_since = self._pending.pop().pending_since
+        self._pending.append(_Report(needed_index, self._sent_at - last_contact_s, pending_since))
+
+    def stream_ended(self) -> None:
+        """Takes note that the next report comes on a new stream."""
+        self._read_at = None
+
+    def age_s(self, applied_index: int, now: float, *, leads: bool) -> float:
+        """Returns the age; infinity if it is unknown. A leader's is 0 while it applies each reported index before the next report."""
+        self._settle(applied_index)
+        is_late = bool(self._pending) and now - self._pending[0].pending_since > REPORT_S
+        is_silent = self._is_remote and now - self._sent_at > 2 * REPORT_S
+        if leads and not (is_late or is_silent):
+            return 0.0
+        return now - self._reached.contact_at if applied_index >= self._reached.index else math.inf
+
+    def _may_have_queued(self, now: float) -> bool:
+        """After a pause of this process, the reports of that time arrive together. They must not count as new."""
+        return self._is_remote and self._read_at is not None and not REPORT_S / 2 <= now - self._read_at <= 2 * REPORT_S
+
+    def _settle(self, applied_index: int) -> None:
+        while self._pending and self._pending[0].index <= applied_index:
+            self._reached = self._pending.popleft()

@@ -1,0 +1,59 @@
+"""What a server reports of the entries that its catalog needs to be current, also if it does not have them."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+
+import pytest
+from msgspec.structs import replace
+
+from rostra.consensus.core.messages import AppendRequest
+from tests.support.virtual_time import in_virtual_time
+from tests.unit.consensus.etcd.servers import Cluster
+from tests.unit.consensus.raft.network import status_of
+
+from .servers import raft
+
+
+@pytest.mark.parametrize("is_older", [False, True], ids=["leader", "leader of version 0.11"])
+@in_virtual_time
+async def test_a_follower_whose_disk_hangs_reports_the_write_that_it_lacks(*, is_older: bool) -> None:
+    async with raft() as (network, leader):
+        follower = network.others(leader)[0]
+        if is_older:
+            deliver = follower.deliver
+            follower.deliver = lambda batch: deliver([replace(m, needed_index=0) if isinstance(m, AppendRequest) else m for m in batch])
+        network.disks[follower].takes_s = math.inf
+        (written,) = await leader.propose([b"a"])
+        await asyncio.sleep(1)
+        report = (await status_of(follower)).leadership
+        assert report.last_contact_ms < 500
+        assert report.needed_index >= written.index > follower.core.deliverable_index
+        network.disks[follower].takes_s = 0.0
+        await asyncio.sleep(1)
+        assert follower.needed_index == follower.core.deliverable_index
+
+
+@in_virtual_time
+async def test_heartbeats_alone_show_a_follower_what_is_committed() -> None:
+    async with raft() as (network, leader):
+        follower = network.others(leader)[0]
+        deliver = follower.deliver
+        follower.deliver = lambda batch: deliver([each for each in batch if not getattr(each, "entries", ())])
+        (written,) = await leader.propose([b"a"])
+        await asyncio.sleep(1)
+        assert follower.needed_index >= written.index > follower.core.log.last_index
+
+
+@in_virtual_time
+async def test_with_etcd_no_state_is_current_while_the_server_does_not_follow_the_log() -> None:
+    async with Cluster() as cluster:
+        cluster.start("a")
+        engine = (await cluster.leader()).consensus
+        await asyncio.sleep(1)
+        assert engine.needed_index == engine.view.commit_index
+        engine.watch_anew()
+        assert engine.needed_index > 2**62
+        await asyncio.sleep(1)
+        assert engine.needed_index == engine.view.commit_index
