@@ -19,7 +19,7 @@
 ``siblings`` and ``catch_up`` are for the processes of a server on several hosts
 ``auto_encrypt`` takes the place of ``reporter`` on a node that is not admitted
 ``environment``  the clock and the way to a port, which tests replace
-``proof``    signs a report with the key of the node
+``proof``    signs a request with the key of the node
 ``authority_files``  reads the authorities that programs fetch
 ``link_dialler``  uses a link invitation; ``link_session`` renews a link's certificate, and opens its channels
 """

@@ -11,6 +11,7 @@ import shlex
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -20,8 +21,9 @@ from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import Admit, Answer
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.mending import Mending, is_whole
-from rostra.agent.admission.newcomer import Newcomer, any_server
+from rostra.agent.admission.newcomer import AdmitFor, Newcomer, any_server
 from rostra.agent.admission.one_folder import has_catalogs_folder, only_writer, wait_for_files
+from rostra.agent.admission.proof import signed
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.config.admission import PIPE_IS_FOR_BACKUP, is_pipe
@@ -298,10 +300,10 @@ async def _join(settings: Settings, keys: NodeKeys, invite: Invite, environment:
     _keep_admission(settings, keys, invite, answer)
 
 
-def _admission_request(settings: Settings, keys: NodeKeys, invite: Invite) -> Admit:
+def _admission_request(settings: Settings, keys: NodeKeys, invite: Invite) -> AdmitFor:
     node, public_key = settings.identity.node_name, keys.public_key()
     request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _chosen_secret(settings, keys.folder.token))
-    return replace(request, is_edge=settings.roles.is_replica)
+    return partial(signed, replace(request, is_edge=settings.roles.is_replica), keys.folder.key.read_bytes())
 
 
 def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, answer: Answer) -> None:

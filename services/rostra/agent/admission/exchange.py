@@ -56,6 +56,8 @@ class Admit(_Secret, frozen=True, tag="admit"):
     key: str
     token: str
     is_edge: bool = False
+    signature: bytes = b""
+    """Proves that the caller holds the private key. Empty before version 0.12."""
 
 
 class AdmitLink(_Secret, frozen=True, tag="link"):

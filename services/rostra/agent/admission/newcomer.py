@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 from ssl import PEM_FOOTER, SSLContext
-from typing import Final
+from typing import Final, TypeAlias
 
 from cryptography.x509 import InvalidVersion
 
@@ -33,6 +33,9 @@ log = logging.getLogger("rostra.agent")
 TRY_AGAIN_S: Final = 2.0
 START_ANEW: Final = "start this server with that file and an empty data directory"
 
+AdmitFor: TypeAlias = Callable[[bytes], Admit]
+"""Returns the request for admission, signed for the server with this certificate."""
+
 
 class OtherAuthority(Unavailable):
     """The server does not have the authority of the invitation."""
@@ -53,13 +56,13 @@ class Newcomer:
         self._logged = ""
         self._has_met_founder = False
 
-    async def admitted(self, request: Admit) -> Answer:
+    async def admitted(self, request: AdmitFor) -> Answer:
         """Asks until a server decides. Raises ``RostraError`` for a refusal."""
         while (answer := await self.ask_once(request)) is None:  # noqa: ASYNC110
             await asyncio.sleep(TRY_AGAIN_S)
         return answer
 
-    async def admitted_unless_new(self, request: Admit) -> Answer | None:
+    async def admitted_unless_new(self, request: AdmitFor) -> Answer | None:
         """Like ``admitted``, but returns None if the only servers that respond are still waiting for their bootstrap."""
         while (answer := await self.ask_once(request)) is None:
             with suppress(OtherAuthority):
@@ -69,7 +72,7 @@ class Newcomer:
             await asyncio.sleep(TRY_AGAIN_S)
         return answer
 
-    async def ask_once(self, request: Admit) -> Answer | None:
+    async def ask_once(self, request: AdmitFor) -> Answer | None:
         """Like ``admitted``, but returns None if no server can decide now."""
         addresses = await self._addresses()
         try:
@@ -138,7 +141,7 @@ class Newcomer:
             return None
         return answer if answer.heritage is not None else None
 
-    async def _ask(self, address: str, request: Admit) -> Answer:
+    async def _ask(self, address: str, request: AdmitFor) -> Answer:
         context = client_context(authorities=await self._authority_at(address))
         try:
             return await self._report(address, context) or await self._environment.ask(address, context, self._name, request)
@@ -188,7 +191,8 @@ class LateAdmission(Part):
         secret = papers.first_tokens.server_invitation
         invite = Invite((), papers.fingerprint, secret, True, 0, papers.datacenter, papers.domain)
         self._newcomer = Newcomer(settings, invite, environment)
-        self._request = Admit(secret, 0, papers.node, keys.public_key().decode(), papers.token)
+        request = Admit(secret, 0, papers.node, keys.public_key().decode(), papers.token)
+        self._request = partial(signed, request, keys.folder.key.read_bytes())
         self._has_log = has_log
 
     async def run(self) -> None:

@@ -92,8 +92,16 @@ class Office:
         if admissions is None or reports is None:
             raise PermissionDenied("this cluster has no invitations")
         key = key_digest(read_public_key(request.key.encode()))  # a bad key must not use the invitation
+        has_key = is_signed(request, await on_disk(self._keys.public_key))
         terms = await admissions.admit(
-            request.invitation, request.expires_s, request.node, request.token, key=key, host=host, is_edge=request.is_edge
+            request.invitation,
+            request.expires_s,
+            request.node,
+            request.token,
+            key=key,
+            host=host,
+            is_edge=request.is_edge,
+            is_signed=has_key,
         )
         kind = "server" if terms.for_servers else "replica" if request.is_edge else "client"
         log.info("admitted a node", extra={"node": request.node, "as": kind, "from": host})

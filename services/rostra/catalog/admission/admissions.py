@@ -89,6 +89,21 @@ async def check_renewal(parts: CatalogParts, node: str, secret: str) -> None:
         (await FreshReads(parts).caller(common_pb2.RequestHeader())).require(Resource.NODE, Level.WRITE, node)
 
 
+def _check_unsigned(node: str, known: Membership, wanted: Membership) -> None:
+    """Raises ``Unavailable`` unless a caller without proof of the private key may act as the node with the ``known`` record.
+
+    Agents before version 0.12 sign only their reports. Such an agent repeats its request if the response was lost, so that is allowed
+    until its first report. The response for a replica has no secret. The refusal is not final, because an older server that has lost its
+    log repeats the request until it has a log again, and would exit."""
+    if known.is_edge and wanted.is_edge:
+        return
+    if known.fetches_keys or (known.is_server and not wanted.is_server):
+        raise Unavailable(
+            f"{node} is admitted already, and this request is not signed with its private key. "
+            "That node needs no new admission; another machine needs another -node name"
+        )
+
+
 class Admissions:
     """For a server of a cluster that began with ``-init``."""
 
@@ -171,11 +186,21 @@ class Admissions:
         return servers[:MAX_ADDRESSES]
 
     async def admit(
-        self, secret: str, expires_s: int, node: str, node_secret: str, *, key: bytes = b"", host: str = "", is_edge: bool = False
+        self,
+        secret: str,
+        expires_s: int,
+        node: str,
+        node_secret: str,
+        *,
+        key: bytes = b"",
+        host: str = "",
+        is_edge: bool = False,
+        is_signed: bool = False,
     ) -> Invitation:
         """Uses the invitation with this secret, and stores a token with ``node_secret`` for the node. A repeated request uses nothing.
         ``expires_s`` is what the text of the invitation says; it only chooses the words of a refusal. ``key`` is the digest of the node's
-        public key, and ``host`` is where the request came from. Raises ``Unavailable`` while the name is not free."""
+        public key, and ``host`` is where the request came from. ``is_signed``: the caller has proved that it holds the private key.
+        Raises ``Unavailable`` while the name is not free."""
         if not is_identity(node):
             raise BadRequest("the node name may have only letters, digits, and inner . - _: choose another with -node", field="node")
         if not is_uuid(node_secret) or node_secret.startswith(RESERVED):
@@ -185,13 +210,16 @@ class Admissions:
         with acting_for(secret or node_secret), self._parts.audit.record(Change("admit", "node", node, node_accessor(node))) as recording:
             invited, terms = self.valid_invitation(secret, expires_s)
             require_kind(terms, is_edge=is_edge)
-            membership = Membership(terms.for_servers, invited, key, host, fetches_keys=is_edge, is_edge=is_edge)
+            membership = Membership(terms.for_servers, invited, key, host, fetches_keys=is_signed or is_edge, is_edge=is_edge)
             token = self._token(node, node_secret, BY_INVITATION + invited, membership, () if is_edge else terms.policies)
             old = self._store.access.tokens.get(token.accessor_id)
             if old is not None and old.is_link:
                 raise PermissionDenied(f"a link has the name {node}: choose another with -node")
-            has_key = old is not None and membership_of(self._store, old).key in (b"", key)  # an early record has none
+            known = Membership() if old is None else membership_of(self._store, old)
+            has_key = known.key in (b"", key)  # an early record has none
             is_own = old is not None and has_key and digest(old.secret_id) == digest(node_secret)
+            if is_own and not (is_signed and known.key):
+                _check_unsigned(node, known, membership)
             if old is not None and is_own and old.description == token.description and old.is_edge == is_edge:
                 recording.outcome = CommandOutcome(old.modify_index)
                 return terms

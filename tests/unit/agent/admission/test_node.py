@@ -102,7 +102,7 @@ async def test_the_token_of_a_living_node_admits_no_other_key(site):
 
     async def admit(flag, key):
         secret = read_invitation(flag.removeprefix("-invite=")).secret
-        request = Admit(secret, 0, "second", key.decode(), node.keys.folder.read_papers().token)
+        request = partial(signed, Admit(secret, 0, "second", public_part(key).decode(), node.keys.folder.read_papers().token), key)
         return await ask(f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server, request)
 
     node_in_gossip = member("second", server=True, address="127.0.0.1")
@@ -110,8 +110,8 @@ async def test_the_token_of_a_living_node_admits_no_other_key(site):
     await until(lambda: "second" in site.world.role.members.members)
     for flag in (other, own):
         with pytest.raises(Unavailable, match="a living node"):
-            await admit(flag, public_part(make_key()))
-    assert (await admit(own, node.keys.public_key())).heritage
+            await admit(flag, make_key())
+    assert (await admit(own, node.keys.folder.key.read_bytes())).heritage
 
 
 @pytest.mark.parametrize("hangs", [False, True], ids=["no server answers", "a report hangs"])
