@@ -36,7 +36,7 @@ groups:
           runbook: docs/guides/operate/monitoring.md#rostrarolenotready
 
       - alert: RostraTrouble
-        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind!~"unsynced|stale_views|port_closed|unreachable|consensus_link|catalog_link|name_taken|no_member|lost_cluster|new_cluster|other_cluster|wrong_service|log_lost|address_lost|not_applying|etcd_full|etcd_refuses|etcd_restored|etcd_silent|cut_off|copies_stale"}) == 1
+        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind!~"unsynced|stale_views|port_closed|unreachable|consensus_link|catalog_link|name_taken|no_member|lost_cluster|new_cluster|other_cluster|wrong_service|log_lost|log_diverged|address_lost|not_applying|etcd_full|etcd_refuses|etcd_restored|etcd_silent|cut_off|copies_stale"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -44,7 +44,7 @@ groups:
           runbook: docs/guides/operate/monitoring.md#rostratrouble
 
       - alert: RostraCriticalTrouble
-        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind=~"unsynced|stale_views|port_closed|unreachable|consensus_link|catalog_link|name_taken|no_member|lost_cluster|new_cluster|other_cluster|wrong_service|log_lost|address_lost|not_applying|etcd_full|etcd_refuses|etcd_restored|etcd_silent|cut_off|copies_stale"}) == 1
+        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind=~"unsynced|stale_views|port_closed|unreachable|consensus_link|catalog_link|name_taken|no_member|lost_cluster|new_cluster|other_cluster|wrong_service|log_lost|log_diverged|address_lost|not_applying|etcd_full|etcd_refuses|etcd_restored|etcd_silent|cut_off|copies_stale"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -67,6 +67,7 @@ FOLLOWED = {
     "advice/test_restores.py::test_an_encrypted_backup_is_restored_with_its_key": [("backup/archive.py", "servers cannot open it")],
     "advice/test_restores.py::test_a_server_with_entries_that_a_recovery_lost_joins_with_an_empty_directory": [
         ("core/raft.py", "the leader lacks entries"),
+        ("model/troubles.py", "Stop that server, move its data away"),
     ],
     "advice/test_etcd.py::test_no_write_is_lost_when_etcd_is_rolled_back_and_then_emptied": [
         ("model/troubles.py", "delete the key cluster"),

@@ -752,6 +752,7 @@ class Leadership(_message.Message):
     LAST_CONTACT_MS_FIELD_NUMBER: _builtins.int
     COMMIT_INDEX_FIELD_NUMBER: _builtins.int
     NEEDS_NO_LEADER_FIELD_NUMBER: _builtins.int
+    HAS_DIVERGED_FIELD_NUMBER: _builtins.int
     term: _builtins.int
     """Current term."""
     leader: _builtins.str
@@ -766,6 +767,8 @@ class Leadership(_message.Message):
     """Index of the newest committed entry that this server knows."""
     needs_no_leader: _builtins.bool
     """Nobody leads, but this server takes reads and writes all the same. Only with the log on etcd."""
+    has_diverged: _builtins.bool
+    """The cluster has lost entries that this server has committed, so its state is wrong. No leader is named then. Since version 0.12."""
     def __init__(
         self,
         *,
@@ -776,10 +779,11 @@ class Leadership(_message.Message):
         last_contact_ms: _builtins.int = ...,
         commit_index: _builtins.int = ...,
         needs_no_leader: _builtins.bool = ...,
+        has_diverged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "is_leader", b"is_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "needs_no_leader", b"needs_no_leader", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "has_diverged", b"has_diverged", "is_leader", b"is_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "needs_no_leader", b"needs_no_leader", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

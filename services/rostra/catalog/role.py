@@ -91,6 +91,7 @@ from rostra.common.model.key_rules import check_value_sizes
 from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.model.links import MAX_OUTGOING_LINKS
 from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.common.model.troubles import DIVERGED, KINDS
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.messages import ASKED_CONTACT_S, REPORT_S
@@ -192,6 +193,9 @@ class CatalogRole:
         self._settings = settings
         self._connect = connect_elsewhere
         self._rng = rng or random.Random()
+        self._disagreement = ""
+        """Why the catalog is closed although its state is right: it lacks the acl block."""
+        self._has_diverged = False
         self._build_state_machine(hint)
         self._build_cluster()
         self._build_parts()
@@ -344,7 +348,7 @@ class CatalogRole:
             has_records=lambda: MANAGEMENT_POLICY in self.driver.state.store.access.policies,
             node_enforces=self._gossip_enforces,
             is_leader=lambda: self.leadership.current.is_leader,
-            close=self._close,
+            close=self._disagree,
             configurations=self.leadership.configurations,
         )
         self.agreement = ServerAgreement(self._identity, self._consensus, self._connect, around, observer=self._settings.observer)
@@ -401,7 +405,7 @@ class CatalogRole:
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        forget = self.leadership.listen(self.stream_servicer.tell_contact)
+        forget = self.leadership.listen(self._leader_changed)
         metrics.show_state(
             self._identity.datacenter,
             lambda: self.driver.state.store if self.ready else None,
@@ -479,6 +483,7 @@ class CatalogRole:
 
     async def _tick(self) -> None:
         while True:
+            self._follow_divergence()
             self.stream_servicer.tell_due()
             self.driver.publications.sweep(time.monotonic())
             self._parts.tokens.sweep(time.monotonic())
@@ -547,10 +552,29 @@ class CatalogRole:
         if self.agreement is not None:
             self.agreement.decide()
 
-    def _close(self, refusal: str) -> None:
+    def _disagree(self, reason: str) -> None:
+        self._disagreement = reason
+        self._close()
+
+    def _follow_divergence(self) -> None:
+        """Closes the catalog while its state has entries that the cluster has lost. A restart of consensus alone does not open it."""
+        current = self.leadership.current
+        is_confirmed = bool(current.leader) and self.driver.attached
+        has_diverged = current.has_diverged or (self._has_diverged and not is_confirmed)
+        if has_diverged != self._has_diverged:
+            self._has_diverged = has_diverged
+            self._close()
+
+    def _close(self) -> None:
+        kind = KINDS[DIVERGED]
+        refusal = f"server {self._identity.name} refuses requests. {kind.text} {kind.advice}" if self._has_diverged else self._disagreement
         self.access.close(refusal)
         if refusal:
             self.stream_servicer.end_watches(NotServed(refusal))
+
+    def _leader_changed(self) -> None:
+        self._follow_divergence()
+        self.stream_servicer.tell_contact()
 
     async def _catch_up(self) -> None:
         await self.reads.wait_until_fresh(Consistency.DEFAULT)

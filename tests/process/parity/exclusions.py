@@ -194,7 +194,7 @@ NOT_COMPARED: Final = {
     **_because(
         "not set on the public port",
         *_fields("ConsensusServiceGetStatusResponse", "cluster_id id state stats command_level ticket_digest progress contacts links"),
-        *_fields("Leadership", "term last_contact_ms commit_index needs_no_leader"),
+        *_fields("Leadership", "term last_contact_ms commit_index needs_no_leader has_diverged"),
     ),
     **_because(
         "the HTTP counterpart does not show it",

@@ -96,5 +96,5 @@ class LeadershipWatch:
             listener()
 
 
-def _leader_of(leadership: Leadership) -> tuple[int, str, str, bool]:
-    return (leadership.term, leadership.leader, leadership.leader_address, leadership.is_leader)
+def _leader_of(leadership: Leadership) -> tuple[int, str, str, bool, bool]:
+    return (leadership.term, leadership.leader, leadership.leader_address, leadership.is_leader, leadership.has_diverged)

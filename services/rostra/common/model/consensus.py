@@ -143,6 +143,8 @@ class Leadership(Struct, frozen=True):
     commit_index: int = 0
     needs_no_leader: bool = False
     """Nobody leads, but the server takes reads and writes all the same. Only with the log on etcd."""
+    has_diverged: bool = False
+    """The cluster has lost entries that the server has committed, so its state is wrong. No leader is named then."""
 
 
 class RaftMember(Struct, frozen=True):

@@ -20,6 +20,8 @@ NO_SERVER: Final = "no_server"
 """Only in the tag: what the other nodes are told of ``stale_views`` (``rostra.agent.node.isolation``)."""
 LOST_CLUSTER: Final = "lost_cluster"
 """One server reports it, but it is critical at every node of the datacenter."""
+DIVERGED: Final = "log_diverged"
+"""The catalog of that server refuses requests with the text and the advice of this trouble."""
 OWN_DIRECTORY: Final = "Check that each service has its own node's data directory"
 FORGET_CLUSTER: Final = "stop the server's services, delete gossip/lan.peers from gossip's data directory, and start them again"
 """Makes a split server accept the cluster of its Raft log, or a new one. It needs neither a token nor a leader."""
@@ -171,6 +173,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         "without ACLs). Then run rostra snapshot restore FILE. In a secure cluster, copy the backups elsewhere instead: by default, "
         "they are only in the catalog's data directory. Then start all services with new directories, with -init-from BACKUP and "
         "-backup-key-file, and without -bootstrap-expect.",
+    ),
+    DIVERGED: Kind(
+        "identity",
+        True,
+        "The server has Raft log entries that the cluster has lost, as after a recovery with peers.json, so it serves no data.",
+        "Stop that server, move its data away, and start it with an empty data directory.",
     ),
     "no_member": Kind(
         "identity",

@@ -334,6 +334,7 @@ def _leadership(message: consensus_pb2.Leadership) -> Leadership:
         leader=message.leader,
         leader_address=message.leader_address,
         needs_no_leader=message.needs_no_leader,
+        has_diverged=message.has_diverged,
         is_leader=message.is_leader,
         last_contact_ms=message.last_contact_ms,
         commit_index=message.commit_index,

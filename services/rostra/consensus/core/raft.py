@@ -111,6 +111,8 @@ class Core:
         """The number of ignored messages: for another cluster or store, or with entries that do not fit together."""
         self.cannot_write = False
         """Whether the disk is full. The driver sets it, and the answers to the leader tell it."""
+        self.has_diverged = False
+        """Whether the leader lacks entries that are committed here. It ends when a leader has all of them."""
         self.holds_back_s = 0.0
         """An election starts so much later. The driver sets it while this server makes no progress, so that another one wins."""
 
@@ -913,6 +915,7 @@ class Core:
             if request.round != NO_ANSWER:
                 self._reject_append(request, promise_s)
             return
+        self.has_diverged &= previous < self.commit_index
         last_new = previous + len(entries)
         if entries and (last_new > self.log.last_index or self.log.term(last_new) != entries[-1].term):
             self._take_entries(entries, now)
@@ -943,6 +946,7 @@ class Core:
         own = self.log.term(index)
         is_possible = term <= self.log.base_term if own is None else term == own
         if not is_possible:
+            self.has_diverged = True
             raise messages.Contradiction(
                 "the leader lacks entries that this server has committed, as after a recovery with peers.json. Stop this server, move "
                 "its data away, and start it with an empty data directory"

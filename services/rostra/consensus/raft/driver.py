@@ -20,8 +20,10 @@ from typing import Final
 from rostra.common.hints import Hint, read_scope
 from rostra.common.model.consensus import Committed, TakeEntries
 from rostra.common.model.keys import SMALL_COMMAND_BYTES
+from rostra.common.model.troubles import DIVERGED
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.system import uptime_s
+from rostra.common.telemetry import troubles
 from rostra.common.telemetry.clock_check import SERVER_PATIENCE_S, ClockCheck
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.messages import Contradiction, Message
@@ -150,6 +152,7 @@ class Consensus:
         self._stopped = True
         self.publish_hint()
         self._clock_check.end()
+        troubles.clear(DIVERGED, source=self)
         if self._timer is not None:
             self._timer.cancel()
         self._proposer.give_up()
@@ -241,6 +244,8 @@ class Consensus:
         if (late_s := now - core.heartbeat_at) >= 0:
             HEARTBEAT_DELAY.observe(late_s)
         core.tick(now)
+        if core.has_diverged != self.leadership.has_diverged:
+            self._report_divergence()
         self.publish_hint()
         self.state_machines.do_duties(now)
         while (ready := core.ready(now)) is not None:
@@ -252,6 +257,13 @@ class Consensus:
         if text != self._contradiction:  # a server may repeat it with every heartbeat
             self._contradiction = text
             log.error("dropped a message that contradicts the state of this server", extra={"peer": message.sender.node_id, "reason": text})
+
+    def _report_divergence(self) -> None:
+        if self.core.has_diverged:
+            troubles.report(DIVERGED, "", source=self)
+        else:
+            troubles.clear(DIVERGED, source=self)
+        self._leadership.set(self._leadership_now())
 
     def publish_hint(self) -> None:
         """Publishes the read index. Call it after the core has changed, and before a message or a delivery can reveal that."""
@@ -355,7 +367,7 @@ class Consensus:
         self, commands: Sequence[bytes], only_in_term: int, level: int, forwarded_by: str, timeout_s: float
     ) -> list[Outcome]:
         leader = self.core.leader
-        if leader is None:
+        if leader is None or self.core.has_diverged:
             raise NoLeader()
         if forwarded_by:
             raise NotLeader(leader.node_id)
@@ -399,7 +411,7 @@ class Consensus:
     def join_read(self, mode: ReadMode) -> asyncio.Future[int]:
         """One non-blocking attempt of ``read_index``. The result is the index, or 0 if the caller must try again. Other callers share the
         future: do not cancel it, but call ``forget_read`` after ``read_attempt_s``."""
-        if self._stopped:
+        if self._stopped or self.core.has_diverged:
             raise NoLeader()
         if mode is ReadMode.LEASE and (index := self.core.read_at_once(mode, self._clock())):
             known = asyncio.get_running_loop().create_future()
@@ -422,6 +434,8 @@ class Consensus:
 
     def _leadership_now(self) -> Leadership:
         core = self.core
+        if core.has_diverged:
+            return Leadership(term=core.term, leader=None, leader_name="", leader_address="", is_leader=False, has_diverged=True)
         member = None if core.leader is None else core.configuration.by_id.get(core.leader)
         return Leadership(
             term=core.term,

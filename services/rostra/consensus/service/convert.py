@@ -105,6 +105,7 @@ def leadership_to_proto(leadership: Leadership, *, last_contact_s: float, commit
         last_contact_ms=min(round(last_contact_s * 1000), 2**63) if last_contact_s != float("inf") else 2**63,
         commit_index=commit_index,
         needs_no_leader=leadership.needs_no_leader,
+        has_diverged=leadership.has_diverged,
     )
 
 

@@ -25,6 +25,8 @@ class Leadership(Struct, frozen=True):
     is_leader: bool
     needs_no_leader: bool = False
     """Nobody leads, but this server takes reads and writes all the same. Only with the log in etcd."""
+    has_diverged: bool = False
+    """The cluster has lost entries that this server has committed. No leader is named then."""
 
 
 class LogView(Protocol):

@@ -294,6 +294,12 @@ async def test_a_server_that_led_without_the_survivor_of_a_recovery_does_not_mix
         await until(lambda: progress.match_index or "contradicts the state" in caplog.text)
         assert not progress.match_index
 
+        refused = network.servers[lost.core.id]
+        await until(lambda: refused.leadership.leader is None)
+        for request in (refused.read_index(ReadMode.LEASE), refused.propose([b"d"])):
+            with pytest.raises(NoLeader):
+                await request
+
 
 @pytest.mark.parametrize("fault", ["corrupt", "missing"])
 async def test_a_leader_replaces_a_snapshot_that_it_cannot_read_for_a_new_server(tmp_path: Path, fault: str) -> None:

@@ -54,3 +54,9 @@ def test_a_server_acknowledges_no_log_that_lacks_its_committed_entries(previous:
     cluster["n2"].pump()
     assert not cluster.queue
     assert core.log.last_index == core.commit_index == 4
+
+    assert core.has_diverged
+    core.step(replace(append, previous_index=2, previous_term=2, entries=[]), cluster.now)
+    assert core.has_diverged, "the logs agree only in their beginning"
+    core.step(AppendRequest(*header[:3], 10, round=1, previous_index=4, previous_term=2, commit_index=4, entries=[]), cluster.now)
+    assert not core.has_diverged

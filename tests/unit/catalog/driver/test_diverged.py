@@ -1,0 +1,26 @@
+"""A catalog whose consensus has entries that the cluster has lost refuses even stale reads."""
+
+from __future__ import annotations
+
+import pytest
+
+from rostra.common.model.consensus import Leadership
+from rostra.common.model.consistency import Consistency
+from rostra.errors import NoLeader
+
+from ..conftest import World
+
+
+async def test_it_is_closed_until_consensus_follows_a_leader_again(near: World) -> None:
+    async def read() -> None:
+        await near.keys.get([b"key"], Consistency.STALE)
+
+    await read()
+    for leadership in (Leadership(has_diverged=True), Leadership()):  # consensus may restart with the same log
+        near.role.leadership._take(leadership)
+        near.role._follow_divergence()
+        assert not near.role.ready
+        with pytest.raises(NoLeader, match="empty data directory"):
+            await read()
+    near.role.leadership._take(Leadership(term=2, leader="other"))
+    await read()
