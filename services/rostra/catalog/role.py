@@ -7,6 +7,7 @@ import logging
 import random
 import time
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -507,8 +508,17 @@ class CatalogRole:
 
     async def _back_up(self) -> None:
         node, settings = self._identity.name, self._settings.backups
+        announcing = partial(
+            announce,
+            node,
+            self.members,
+            self._gossip,
+            cluster_id=lambda: self.driver.cluster_id,
+            seal_to=self._settings.seal_to,
+            restored_id=self._restored_cluster,
+        )
         if settings is None:
-            await announce(node, self.members, self._gossip, lambda: None, lambda: self.driver.cluster_id, self._settings.seal_to)
+            await announcing(lambda: None)
             return
         from rostra.catalog.backup.schedule import BackupSchedule  # only a server with backups pays for it
 
@@ -519,9 +529,12 @@ class CatalogRole:
             self.admissions.may_await_restore = schedule.may_await_restore
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(schedule.run(lambda: self.ready and bool(self.driver.cluster_id)), name="catalog: backups")
-            await announce(
-                node, self.members, self._gossip, lambda: schedule.report, lambda: self.driver.cluster_id, self._settings.seal_to
-            )
+            await announcing(lambda: schedule.report)
+
+    def _restored_cluster(self) -> str:
+        """The ID of the lost secure cluster whose members this one has restored last; empty if there is none."""
+        secrets = self.driver.state.store.access.heritage
+        return secrets.ancestors[-1] if secrets is not None and secrets.ancestors else ""
 
     async def _report_links(self) -> None:
         while not self.driver.is_caught_up(self.leadership.commit_index):  # the rest of the log may remove a link

@@ -15,6 +15,7 @@ One pool:
 ``pool``         public interface of one gossip pool
 ``discovery``    finds and joins the pool, and new servers; ``joining`` resolves and retries join addresses
 ``belonging``    the cluster of this member, and whether a server of it is alive
+``restored``     moves a client to the servers that have restored its lost cluster
 ``network_faults``  reports blocked UDP and a lost address
 ``auto_join``    finds join addresses with a command or in a cloud
 ``persistence``  decides when the files of a pool are read and written; ``storage`` has the files: keyring and known peers

@@ -63,7 +63,24 @@ class Belonging:
     @property
     def lacks_servers(self) -> bool:
         """Whether no living server can be of this member's cluster."""
-        return not self.place.is_enough and all(self.cluster and tag and tag != self.cluster for tag in self._servers.values())
+        return not self.place.is_enough and not self.possible_servers
+
+    @property
+    def possible_servers(self) -> set[str]:
+        """The names of the other living servers that can be of this member's cluster."""
+        return {name for name, tag in self._servers.items() if not (self.cluster and tag and tag != self.cluster)}
+
+    @property
+    def foreign_servers(self) -> set[str]:
+        """The names of the living servers of other clusters."""
+        return self._servers.keys() - self.possible_servers
+
+    def suspect(self, name: str) -> bool:
+        """Takes the suspicion of a member. Returns whether it is a living server, so that ``settle`` must be called."""
+        if name not in self._servers:
+            return False
+        self._changed.set()
+        return True
 
     def take(self, member: Member) -> bool:
         """Takes a change of a member. Returns whether ``settle`` must be called, after the other changes of the same moment."""
@@ -96,12 +113,12 @@ class Belonging:
         self._changed.clear()
         return has_changed
 
-    def settle(self, *, is_led: bool | None = None) -> None:
+    def settle(self, *, is_led: bool | None = None, is_restored: bool = False) -> None:
         """Chooses a client's cluster, and reports a pool that has servers of two clusters. After an explicit or configured join,
-        ``is_led`` says whether any of its addresses responded."""
+        ``is_led`` says whether any of its addresses responded. ``is_restored``: other servers have just restored its cluster."""
         found = Counter(tag for tag in self._servers.values() if tag)
         if found and not self.place.is_server:
-            self._choose(min(found, key=lambda tag: (-found[tag], tag)), is_led=bool(is_led))
+            self._choose(min(found, key=lambda tag: (-found[tag], tag)), is_led=bool(is_led), is_restored=is_restored)
         self._own_servers |= {name for name, tag in self._servers.items() if tag and tag == self.cluster}
         if not self.lacks_servers:
             self._has_tried = not self._has_addresses
@@ -118,11 +135,11 @@ class Belonging:
         if None not in served and (orphans := Counter(tag for tag in tags if tag not in served)):
             self._succeeds = orphans.most_common(1)[0][0]
 
-    def _choose(self, largest: str, *, is_led: bool) -> None:
+    def _choose(self, largest: str, *, is_led: bool, is_restored: bool) -> None:
         if not self.cluster:
             if None not in self._servers.values():  # older servers may be the cluster of this member
                 self.cluster = largest
-        elif self.lacks_servers and (is_led or self._own_servers & self._servers.keys()):
+        elif self.lacks_servers and (is_led or is_restored or self._own_servers & self._servers.keys()):
             why = "the addresses to join lead to it" if is_led else "its server has replaced those of the former one"
             _log.warning("this node now belongs to another cluster", extra={"was": self.cluster, "is": largest, "reason": why})
             self.cluster, self._own_servers = largest, set()

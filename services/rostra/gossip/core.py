@@ -9,13 +9,14 @@ from __future__ import annotations
 import math
 import random
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final, assert_never
 
 from msgspec import Struct
 
 from rostra.errors import NotFound
 from rostra.gossip.effects import ExchangeDone, ExchangeKind, OpenStream, Output
+from rostra.gossip.restored import RestoredCluster
 from rostra.gossip.serf.departure import Departure, LeaveProgress, LeaveStep
 from rostra.gossip.serf.members import FASTER_WHEN_CUT_OFF
 from rostra.gossip.serf.merging import merge, size
@@ -107,6 +108,7 @@ class Core:
         self.membership = Membership(
             local, timing=timing, awareness=self.awareness, broadcasts=self._node_queue, rng=rng, admit=config.admit, same_node=same_id
         )
+        self._restored = RestoredCluster(self.membership)
         self.serf = SerfLayer(
             self.membership,
             self._serf_queues,
@@ -430,6 +432,12 @@ class Core:
         """Gives the name to the process with this node ID, if it is alive and a second one has the name. Among copies, ``host`` decides."""
         self.namesakes.prefer(name, node_id, host, now)
         self._forward_events(now)
+
+    def follow_restore(self, cluster: str, own: Collection[str], others: Collection[str], now: float) -> bool:
+        """As ``RestoredCluster.follow``."""
+        may_switch = self._restored.follow(cluster, own, others, now)
+        self._forward_events(now)
+        return may_switch
 
     def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
         """Lists an unknown member as failed. With port 0, nothing is sent to its address."""

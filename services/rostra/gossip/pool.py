@@ -18,6 +18,7 @@ from msgspec import Struct
 from rostra.common.model.addresses import host_port
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import Member, MemberChange, MemberStatus
+from rostra.common.model.servers import RESTORED_TAG, ROLE_TAG, SERVER_ROLE
 from rostra.errors import BadRequest, ConfigError, Conflict, NotReady
 from rostra.gossip import transport
 from rostra.gossip.belonging import Belonging, Place
@@ -34,6 +35,7 @@ from rostra.gossip.namesake_trouble import report_namesake
 from rostra.gossip.network_faults import NetworkFaults
 from rostra.gossip.persistence import Persistence
 from rostra.gossip.query_run import KeyringResult, QueryRun, collect_key_responses
+from rostra.gossip.restored import TAKE_OVER_S, are_suspected
 from rostra.gossip.serf.departure import LeaveProgress, LeaveStep
 from rostra.gossip.serf.key_queries import KeyOperation
 from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, QueryKey, QueryRequest
@@ -41,7 +43,7 @@ from rostra.gossip.serf.query_responses import KeyChangeRequested
 from rostra.gossip.serf.serf import NameLost
 from rostra.gossip.storage import KnownPeers, PoolStorage
 from rostra.gossip.swim.admission import ANYWHERE, Networks
-from rostra.gossip.swim.membership import Admit, admit_all
+from rostra.gossip.swim.membership import Admit, NameClaimed, NodeSuspected, admit_all
 from rostra.gossip.swim.namesakes import Namesake
 from rostra.gossip.swim.timing import LAN, Timing
 from rostra.gossip.wire import limits
@@ -50,6 +52,7 @@ from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import Reason
 from rostra.gossip.wire.keyring import Keyring, encode_key
 from rostra.gossip.wire.serf_messages import KeyRequest, UserEvent, encode_serf
+from rostra.gossip.wire.tags import decode_tags
 from rostra.gossip.wire.versions import OURS, Versions
 
 _log = logging.getLogger("rostra.gossip")
@@ -59,8 +62,6 @@ _REPORT_REFUSALS_EVERY_S: Final = 60.0
 _REMEMBER_S: Final = 3600.0
 """How long the address of a member of the last run is kept if nothing is heard of the member."""
 _SOUGHT_UNHEARD: Final = 8
-_TAKE_OVER_S: Final = 30.0
-"""How long after a join a server takes over clients without servers: gossip may still show their lost servers alive."""
 _FIRST_INCARNATION_MAX: Final = 1 << 31
 """Half of what the wire can express: refutations need higher ones."""
 
@@ -145,6 +146,7 @@ class Pool:
         self._key_changes = KeyChanges(self._persistence, self._finish_key_change)
         self._name_lost: asyncio.Future[Conflict] | None = None
         self._belonging: Belonging | None = None
+        self._is_client = config.place is not None and not config.place.is_server
         self._takes_over_until = 0.0
         self._is_pinned = config.place is not None and config.place.is_pinned
         known = self._persistence.load_peers() if self._is_pinned else self._known
@@ -268,8 +270,12 @@ class Pool:
 
     @property
     def lacks_servers(self) -> bool:
-        """Whether this member needs a server, and none is alive."""
-        return self._belonging is not None and self._belonging.lacks_servers and not self._core.serf.members.is_leaving
+        """Whether this member needs a server, and none is alive. For a client of a secure cluster, also if most are suspected."""
+        if self._belonging is None or self._core.serf.members.is_leaving:
+            return False
+        if self._is_client and self.has_private_keys:
+            return are_suspected(self._core.membership, self._belonging.possible_servers)
+        return self._belonging.lacks_servers
 
     @property
     def is_settled(self) -> bool:
@@ -465,10 +471,10 @@ class Pool:
             return
         now = asyncio.get_running_loop().time()
         if is_led and self._belonging.place.is_server:
-            self._takes_over_until = now + _TAKE_OVER_S
+            self._takes_over_until = now + TAKE_OVER_S
         if now < self._takes_over_until:
             self._belonging.take_over(self.members())
-        self._belonging.settle(is_led=is_led)
+        self._belonging.settle(is_led=is_led, is_restored=self._follow_restore(self._belonging))
         if self._is_pinned and self.pinned_cluster != self._belonging.cluster:
             self.pinned_cluster = self._belonging.cluster
             self._persistence.start_saving_peers()
@@ -476,6 +482,12 @@ class Pool:
         if (tags := {**own, **self._belonging.tags}) != own:
             with contextlib.suppress(BadRequest):  # an operator has filled the tags; the views then compare the Hellos of the servers
                 self.set_tags(tags)
+
+    def _follow_restore(self, belonging: Belonging) -> bool:
+        if not (self._is_client and belonging.cluster):
+            return False
+        own, others = belonging.possible_servers, belonging.foreign_servers
+        return self._driver.command(lambda now: self._core.follow_restore(belonging.cluster, own, others, now))
 
     def _last_address(self, name: str, host: str, default_port: int) -> Address:
         """``host`` with the port that the member had there in the last run. The unspecified address if ``host`` is no IP address."""
@@ -544,10 +556,15 @@ class Pool:
                     self._unheard.pop(event.member.name, None)
                     if self.stays_out and self.population > 1 and not self._core.serf.members.is_leaving:
                         self.stays_out = False
-                    if self._belonging is not None and self._belonging.take(event.member):
+                    if self._belonging is not None and (self._belonging.take(event.member) or RESTORED_TAG in event.member.tags):
                         asyncio.get_running_loop().call_soon(self._settle_cluster)  # the core must not be called from here
                     self._changes.publish(event)
                     self._persistence.on_change()
+                case NodeSuspected(node=node) if self._is_client and self._belonging is not None:
+                    if self._belonging.suspect(node.name):
+                        asyncio.get_running_loop().call_soon(self._settle_cluster)
+                case NameClaimed(node=node) if self._is_client and decode_tags(node.meta).get(ROLE_TAG) == SERVER_ROLE:
+                    asyncio.get_running_loop().call_soon(self._settle_cluster)
                 case UserEvent():
                     self._user_events.publish(event)
                     self._persistence.on_change()

@@ -56,3 +56,24 @@ def test_servers_and_clients_name_the_restore_which_ends_it(tmp_path: Path, chan
             assert server.api.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}").is_success
             assert says(client, "access", "Their IDs: web.").startswith("warning")
             says(server, "access", "client: The token")
+
+
+@pytest.mark.parametrize("name", ["server", "new"])
+def test_clients_follow_a_restore_without_waiting_for_gossip_to_give_their_servers_up(tmp_path: Path, name: str) -> None:
+    """No suspicion times out here. The restored server has a new address, which only one client knows."""
+    with site_in(tmp_path, "-hcl=gossip_lan { suspicion_mult = 1000 }") as site:
+        server, file, moved = site.first("server"), tmp_path / "last.snap", f"{site.network}.9"
+        second = site.machine("second").start(f"-invite={server.invite(Server=True)}").serves()
+        finder = site.machine("finder").start(f"-invite={server.invite()}", f"-retry-join={moved}").serves()
+        other = site.machine("other").start(f"-invite={server.invite()}").serves()
+        server.cli("snapshot", "save", str(file))
+        other.cli("services", "register", "-name=later")
+        for each in (second, server):
+            each.destroy()
+
+        server.name = name
+        server.move_to(moved)
+        server.start(f"-init-from={file}").serves()
+        for client in (finder, other):
+            client.serves()
+            eventually(lambda client=client: client.dns.addresses("later.service.consul") == [other.host], SOON_S)

@@ -29,7 +29,7 @@ def main() -> None:
     print(f"{'scenario':56}", *COLUMNS, sep="  ")
     for values in itertools.product(chosen.agents, chosen.fault, chosen.victim, chosen.slowness, chosen.move_cost, seeds(), chosen.without):
         scenario = Scenario(*values)
-        if scenario.fault not in ("start", "majority") or scenario.victim == chosen.victim[0]:
+        if scenario.fault not in ("start", "majority", "restore") or scenario.victim == chosen.victim[0]:
             cells = (
                 f"{value:{len(title)}{form}}" for (title, form), value in zip(COLUMNS.items(), astuple(simulate(scenario)), strict=True)
             )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from unittest import mock
 
+from rostra.agent.upstream import members
 from rostra.catalog.streams.newcomers import Newcomers
 from rostra.views import failover
 from rostra.views.failover import Failover
@@ -32,4 +33,5 @@ WITHOUT = {
     "backoff": mock.patch.object(failover, "MAX_BACKOFF", 1),
     "spread": mock.patch.object(Failover, "_spread_s", return_value=0.0),
     "one-attempt": mock.patch.object(Failover, "_next_attempt_at", _soon_beside),
+    "gradual-switch": mock.patch.object(members, "switch_delay_s", return_value=0.0),
 }

@@ -21,6 +21,7 @@ from unittest import mock
 
 from grpc import aio
 
+from rostra.agent.upstream import members
 from rostra.catalog.streams import reports
 from rostra.common.model.catalog import Deregistration
 from rostra.common.model.consistency import Consistency
@@ -37,8 +38,9 @@ from .cluster import Cluster, now
 from .rules import WITHOUT
 from .streams import KEEPALIVE_S, Call, Channel, Server
 
-FAULTS: Final = ("kill", "hang", "stall3", "stall8", "cut", "start", "majority")
-"""The first five hit one server. ``start``: all agents start at once. ``majority``: the leader and a follower are dead for a while."""
+FAULTS: Final = ("kill", "hang", "stall3", "stall8", "cut", "start", "majority", "restore")
+"""The first five hit one server. ``start``: all agents start at once. ``majority``: the leader and a follower are dead for a while.
+``restore``: all servers are dead for a while, and then all agents learn of the same one at the same moment."""
 MOST_HUBS: Final = 200
 """A larger fleet has fewer hubs than agents, unless ``ROSTRA_FLEET_WEIGHT`` says for how many agents a hub stands."""
 RARE_READ_S: Final = 120.0
@@ -72,7 +74,7 @@ class Scenario:
 
 @dataclass(frozen=True)
 class Outcome:
-    """What happened in the ``MEASURED_S`` after the fault; for ``majority``, after the servers came back. ``math.inf``: not in that time.
+    """What happened in the ``MEASURED_S`` after the fault; for the last two, after the servers came back. ``math.inf``: not in that time.
     Counts are of agents, not of hubs."""
 
     failed_reads: float
@@ -121,12 +123,15 @@ class _Agent:
         self.is_active = self.is_reader or self.is_watcher
         self.home: Call | None = None
         self.saw_change_at = math.inf
+        self.switches_at = -math.inf
         self._fleet = fleet
         self._rng = random.Random(fleet.rng.random())
         self._upstreams = [Upstream(each.address, cast("aio.Channel", Channel(each, self._moved))) for each in fleet.servers]
         self._hub = Hub(self, Identity(self.name, self.name, "dc1"), rng=random.Random(fleet.rng.random()))
 
     def candidates(self) -> Sequence[Upstream]:
+        if now() < self.switches_at:
+            return ()
         return [each for each in self._upstreams if each.address not in self._fleet.failed] if self._fleet.failed else self._upstreams
 
     def sought(self) -> Sequence[str]:
@@ -235,10 +240,10 @@ class _Fleet:
     async def _observe(self) -> Outcome:
         scenario, weight = self.scenario, self._cluster.weight
         leader, follower, _ = self.servers
-        self.victims = {"start": [], "majority": [leader, follower]}.get(
+        self.victims = {"start": [], "majority": [leader, follower], "restore": self.servers}.get(
             scenario.fault, [leader if scenario.victim == "leader" else follower]
         )
-        if scenario.fault == "majority":
+        if scenario.fault in ("majority", "restore"):
             await self._lose_majority()
         elif self.victims:
             self.start(self._strike(self.victims[0]))
@@ -302,7 +307,12 @@ class _Fleet:
         await asyncio.sleep(OUTAGE_S)
         for victim in self.victims:
             victim.restart()
-        asyncio.get_running_loop().call_later(2.0, self.failed.clear)
+        shown = self.victims
+        if self.scenario.fault == "restore":
+            shown = self.victims[:1]
+            for agent in self._agents:
+                agent.switches_at = now() + 2.0 + members.switch_delay_s(self.scenario.agents, self.rng)
+        asyncio.get_running_loop().call_later(2.0, self.failed.difference_update, [each.address for each in shown])
 
     async def _declare_dead(self, server: Server) -> None:
         """After a probe, the shortest suspicion of the default timing (``rostra.gossip.swim.suspicion``), and a second for the news."""

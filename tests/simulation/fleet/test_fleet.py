@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 
 import pytest
@@ -41,7 +42,18 @@ def test_a_fleet_settles_when_its_servers_return() -> None:
     assert is_good(replace(outcome, failed_reads=0.0)), outcome  # reads fail until the election
 
 
-@pytest.mark.parametrize("rule", WITHOUT)
+def test_one_restored_server_takes_a_whole_fleet_without_losing_its_leader() -> None:
+    outcome = simulate(Scenario(5000, "restore"))
+    assert is_good(replace(outcome, failed_reads=0.0)), outcome
+
+
+def test_a_slow_restored_server_needs_the_fleet_to_come_gradually() -> None:
+    scenario = Scenario(2000, "restore", move_cost=4.5)
+    assert simulate(scenario).settled_s < math.inf
+    assert simulate(replace(scenario, without="gradual-switch")).settled_s == math.inf
+
+
+@pytest.mark.parametrize("rule", [rule for rule in WITHOUT if rule != "gradual-switch"])
 def test_a_fleet_fails_without_the_rule(rule: str) -> None:
     """With it, each of these scenarios is good."""
     scenario = {"spread": KILL, "one-attempt": START}.get(rule, HANG)

@@ -8,9 +8,13 @@ from typing import Final
 
 SHORTEST_PAUSE_S: Final = 0.5
 LONGEST_PAUSE_S: Final = 15.0
+SEARCH_PAUSE_S: Final = 4.0
+"""The longest pause of a client that waits for its lost servers, unless the size of the cluster demands more."""
 LONGEST_DOUBT_S: Final = 60.0
 REPORTS_PER_S: Final = 100
 """What one admission port takes. Clients spread their reports so that all together stay near it."""
+JOINING_CLIENTS: Final = 30
+"""So many clients of a cluster join the servers that they have found. Gossip tells the others."""
 
 
 class ReportTimes:
@@ -37,11 +41,13 @@ class ReportTimes:
             self.server_came(now)
         self._living = names
 
-    def see_servers(self, living: int, failed: int) -> None:
+    def see_servers(self, living: int, failed: int, now: float) -> None:
         """A node that may be cut off owes a report. The servers in its sight may be removed meanwhile, and then never announce the new
         secrets. One answer is enough, because only a server with a current log answers."""
         was_cut_off, self.may_be_cut_off = self.may_be_cut_off, failed >= max(living, 1)
-        self.is_owed |= self.may_be_cut_off and not was_cut_off
+        if self.may_be_cut_off and not was_cut_off:
+            self.is_owed = True
+            self._not_before = max(self._not_before, now + self._spread_s())  # all clients lose the servers together
 
     def is_due(self, now: float, *, has_need: bool, has_news: bool) -> bool:
         """``has_need``: the certificate is due, or no server is in sight. ``has_news``: a tag shows a later epoch."""
@@ -66,6 +72,17 @@ class ReportTimes:
 
     def failed(self, now: float) -> None:
         self._pause(now)
+
+    def found_no_cluster(self, now: float) -> None:
+        """Like ``failed``, for a client whose servers are lost. It is out of service until a report succeeds, so its pauses stay short."""
+        pause_s = max(min(self._pause_s, SEARCH_PAUSE_S), 2 * self.members / REPORTS_PER_S)
+        self._pause(now)
+        self._not_before = now + pause_s * self._rng.uniform(0.5, 1.0)
+
+    def is_chosen_to_join(self) -> bool:
+        """Whether this client joins servers that have answered, but that gossip does not show. A join costs a server far more than a
+        report."""
+        return self._rng.random() * self.members < JOINING_CLIENTS
 
     def server_came(self, now: float) -> None:
         """Shortens the pause after a failure."""

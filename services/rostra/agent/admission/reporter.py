@@ -19,7 +19,7 @@ from rostra.agent.admission.keys import LOOK_S, NodeKeys
 from rostra.agent.admission.outcomes import NOT_RENEWED, PATIENCE_S, RENEWALS, Failures, note_renewal
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.report_times import ReportTimes
-from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, fastest_answer, first_answer, own_ports
 from rostra.agent.admission.siblings import Siblings
 from rostra.agent.config import Settings
 from rostra.agent.tls.authority import has_same_terms
@@ -91,7 +91,9 @@ class Reporter:
         """The epoch of the secrets that all files have."""
         self._member_of = papers.member_of
         self._must_join = False
-        """The gossip keys have changed, so the other members may have given this node up."""
+        """The gossip keys or the servers have changed, so gossip may not find the servers soon."""
+        self._is_searching = False
+        """This client sees no server, and its last report has found none of its cluster."""
         self._has_checked = False
         """This server has compared its certificate with its secrets and its address."""
         self._noted_servers: dict[str, MemberStatus] = {}
@@ -116,7 +118,7 @@ class Reporter:
         view, times = self._view, self._times
         times.members = len(view.members) if self._gives_way() else 0
         times.see_living({each.name for each in view.living}, _now())
-        times.see_servers(len(view.living), view.failed)
+        times.see_servers(len(view.living), view.failed, _now())
         times.is_owed |= self._is_unconfirmed and not self._siblings.are_behind(self._epoch)
         if times.is_due(_now(), has_need=self._has_need(), has_news=self._has_news()):
             await self.report()
@@ -217,7 +219,9 @@ class Reporter:
         self._refused_since = None
         troubles.clear(REFUSED)
         troubles.clear(NEW_CLUSTER)
+        self._must_join |= self._is_searching and self._times.is_chosen_to_join()
         self._must_join &= self._times.may_be_cut_off or not self._sees_others()
+        self._is_searching = False
         if self._must_join:
             with suppress(RostraError):  # the next report tries again
                 await self._keeping_files(self._gossip.join(answer.servers))
@@ -247,7 +251,12 @@ class Reporter:
 
     async def _failed(self, error: Exception) -> None:
         now = _now()
-        self._times.failed(now)
+        is_removed = isinstance(error, PermissionDenied) and BEGUN_ANEW not in str(error)
+        self._is_searching = self._gives_way() and not self._sees_others() and not is_removed
+        if self._is_searching:
+            self._times.found_no_cluster(now)
+        else:
+            self._times.failed(now)
         if isinstance(error, PermissionDenied):
             self._refused_since = self._refused_since or now
             if not self._identity.server or self._is_refused_for_long():
@@ -303,6 +312,8 @@ class Reporter:
                 raise Unavailable(f"{address}: the server is older than version 0.7, or does not reach the leader")
             return answer
 
+        if self._is_searching and not self._sees_others():
+            return await fastest_answer([each async for group in self._addresses(papers) for each in group], ask)
         async for addresses in self._addresses(papers):
             try:
                 return await first_answer((each for each in random.sample(addresses, len(addresses)) if each not in tried), ask)

@@ -50,6 +50,23 @@ async def first_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[
     raise NoAnswer(reasons)
 
 
+async def fastest_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[Result]]) -> Result:
+    """Like ``first_answer``, but asks all addresses concurrently, so that silent ones delay no other."""
+    attempts = [asyncio.create_task(first_answer([each], ask), name="admission: search") for each in dict.fromkeys(addresses)]
+    reasons: list[Unavailable] = []
+    try:
+        for attempt in asyncio.as_completed(attempts):
+            try:
+                return await attempt
+            except NoAnswer as failure:
+                reasons += failure.reasons
+    finally:
+        for task in attempts:
+            task.cancel()
+        await asyncio.gather(*attempts, return_exceptions=True)
+    raise NoAnswer(reasons)
+
+
 async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> list[str]:
     """The ``known`` admission ports, and then those of the hosts of ``-join`` and ``-retry-join``, each once. Each call resolves the names
     and runs the look-ups again, and leaves out those that fail. The entries to join name gossip ports, so this node's own

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -31,9 +32,17 @@ if TYPE_CHECKING:  # a client agent does not import consensus
     from rostra.common.role_clients.consensus import ConsensusClient
     from rostra.consensus.service.engine import Engine
 
+SWITCHES_PER_S: Final = 200
+"""What one server takes: the connection and the first views of an agent cost it about 5 ms."""
 RETRY_S: Final = 0.5
 QUICK_S: Final = 1.0
 """The timeout of a call to consensus if there is another source."""
+
+
+def switch_delay_s(population: int, rng: random.Random) -> float:
+    """Returns how long a client waits before it connects to a new cluster. All clients learn of it together, and it may have only one
+    server. Handshakes that wait for too long there are given up and repeated, so a fleet that came at once might never get through."""
+    return rng.random() * population // SWITCHES_PER_S
 
 
 class ServersByGossip(Part):
@@ -57,6 +66,8 @@ class ServersByGossip(Part):
         self._said: dict[str, str] = {}
         """The cluster that each living server named in its last Hello, by address."""
         self._used = ""
+        self._switches_at = 0.0
+        """After a change of the cluster, there are no candidates until this time of the event loop."""
 
     @property
     def ready(self) -> bool:
@@ -71,6 +82,8 @@ class ServersByGossip(Part):
         return {"consul": {"known_servers": str(len(self.candidates()))}}
 
     def candidates(self) -> Sequence[Upstream]:
+        if self._switches_at and asyncio.get_running_loop().time() < self._switches_at:
+            return ()
         return tuple(self._upstreams.values())
 
     def sought(self) -> Sequence[str]:
@@ -119,7 +132,7 @@ class ServersByGossip(Part):
             (self._agents.add if self._is_agent(event.member) else self._agents.discard)(event.member.name)
         for member in event.members if isinstance(event, Members) else (event.member,):
             if member.name == self._identity.name:
-                self._cluster = member.tags.get(CLUSTER_TAG, "")
+                self._take_cluster(member.tags.get(CLUSTER_TAG, ""))
         alive = {server_address(server): server for server in self._servers.values() if server.status is MemberStatus.ALIVE}
         self._tags = {address: server.tags.get(CLUSTER_TAG) for address, server in alive.items()}
         self._said = {address: cluster for address, cluster in self._said.items() if address in alive}
@@ -129,6 +142,11 @@ class ServersByGossip(Part):
             for address, server in alive.items()
             if may_belong_to(server.tags, self._cluster)
         }
+
+    def _take_cluster(self, cluster: str) -> None:
+        if self._cluster and cluster not in ("", self._cluster):
+            self._switches_at = asyncio.get_running_loop().time() + switch_delay_s(self.population(), random.Random())
+        self._cluster = cluster
 
     def _check_cluster(self, address: str, cluster_id: str) -> None:
         """Tags can lag, and older servers have none; the Hello decides. Gossip cannot choose a cluster of older servers, so this process

@@ -339,9 +339,13 @@ class Membership:
         if now < self._no_verdict_before:
             return
         for name in [name for name, suspicion in self._suspicions.items() if suspicion.deadline <= now]:
-            accusation = Suspect(incarnation=self._nodes[name].incarnation, node=name, accuser=self._name)
-            self._becomes_gone(NodeState.DEAD, accusation, now)
+            self.end_suspicion(name, now)
         self._no_verdict_before = min((suspicion.deadline for suspicion in self._suspicions.values()), default=math.inf)
+
+    def end_suspicion(self, name: str, now: float) -> None:
+        """Declares a member dead if it is suspected."""
+        if name in self._suspicions:
+            self._becomes_gone(NodeState.DEAD, Suspect(incarnation=self._nodes[name].incarnation, node=name, accuser=self._name), now)
 
     def set_meta(self, meta: bytes) -> None:
         """Has no effect after ``leave``: the alive message would bring this member back, and the others would then see it fail."""

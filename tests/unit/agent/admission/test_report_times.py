@@ -65,15 +65,56 @@ def test_a_server_that_comes_ends_a_long_pause() -> None:
 
 def test_a_node_that_has_lost_most_servers_reports_until_one_answers_and_then_rests() -> None:
     times = rested()
-    times.see_servers(living=2, failed=1)
+    times.see_servers(living=2, failed=1, now=0)
     assert reports(times, 100) == []
-    times.see_servers(living=1, failed=2)
+    times.see_servers(living=1, failed=2, now=0)
     assert reports(times, 300, fails=True)[-1] > 280
     times.answered(300, has_learned=False)
-    times.see_servers(living=1, failed=2)
+    times.see_servers(living=1, failed=2, now=0)
     assert not times.is_due(1000, has_need=False, has_news=False)
 
 
 def test_thousands_of_clients_that_cannot_fetch_a_new_epoch_back_off() -> None:
     tried = reports(rested(5000), 2000, has_news=True, fails=True)
     assert 0 < 5000 * len([each for each in tried if each >= 1000]) / 1000 < REPORTS_PER_S
+
+
+def search(members: int, restored_at: float, *, same_key: bool = False) -> tuple[Counter[int], Counter[int], list[float]]:
+    """All clients lose their servers at second 1. Returns the reports and the joins in each second, and when each client got a response.
+    With ``same_key``, gossip shows the restored server to all clients 2 s after the restore."""
+    tried: Counter[int] = Counter()
+    joins: Counter[int] = Counter()
+    answered = []
+    for seed in range(members):
+        times, now = rested(members, seed), 1.0
+        times.see_servers(living=0, failed=3, now=now)
+        while True:
+            now += 0.5
+            sees_server = same_key and now >= restored_at + 2
+            times.see_living({"new"} if sees_server else set(), now)
+            if times.is_due(now, has_need=not sees_server, has_news=sees_server):
+                tried[int(now)] += 1
+                if now >= restored_at:
+                    break
+                times.found_no_cluster(now)
+        joins[int(now)] += not sees_server and times.is_chosen_to_join()
+        answered.append(now - restored_at)
+    return tried, joins, answered
+
+
+@pytest.mark.parametrize("members", [1, 20, pytest.param(200, marks=pytest.mark.ci)])
+@pytest.mark.parametrize("restored_at", [2, 100])
+def test_clients_find_a_restored_server_within_seconds(members: int, restored_at: float) -> None:
+    _, joins, answered = search(members, restored_at)
+    assert max(answered) <= 4.5
+    assert joins.total() >= min(members, 20)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(("restored_at", "same_key"), [(2, False), (2, True), (130, False), (130, True)])
+def test_thousands_of_clients_do_not_overwhelm_a_restored_server(restored_at: float, same_key: bool) -> None:
+    tried, joins, answered = search(3000, restored_at, same_key=same_key)
+    assert max(tried.values()) < 2 * REPORTS_PER_S
+    assert max(sum(tried[start + each] for each in range(10)) for start in tried) < 10 * 1.7 * REPORTS_PER_S
+    assert max(joins.values()) <= 5
+    assert max(answered) <= 61

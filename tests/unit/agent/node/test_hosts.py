@@ -72,7 +72,7 @@ class SecureServer:
     def __init__(self):
         backups = BackupReport(86_400, 2_000_000_000, is_failing=True, cannot_delete=True, mark="f" * 12, sealed_to="age1" + "q" * 58)
         secure = {"admit": "8303:" + "f" * 16, "acls": "1", "epoch": "1000", "cluster": "f" * 8, "seal": "q" * 8, TAG: backups.tag_value}
-        self.tags = gossip_tags(settings("gossip"), NODE) | secure
+        self.tags = gossip_tags(settings("gossip"), NODE) | secure | {"was": "f" * 8}
 
     async def set_tags(self, tags, remove, pool):
         wanted = {name: value for name, value in self.tags.items() if name not in remove} | tags

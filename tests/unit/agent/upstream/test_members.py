@@ -148,3 +148,16 @@ async def test_among_older_servers_a_process_keeps_to_its_cluster_while_a_server
         stranger.check_cluster("b")
     await world.tell(change(server(1, FAILED)))
     stranger.check_cluster("b")
+
+
+async def test_a_client_of_a_large_fleet_waits_for_its_turn_at_a_new_cluster_only(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    def of_cluster(member: Member, cluster: str) -> Member:
+        return replace(member, tags={**member.tags, "cluster": cluster})
+
+    monkeypatch.setattr("rostra.agent.upstream.members.switch_delay_s", lambda population, rng: 3600.0)
+    await world.tell(Members([of_cluster(CLIENT, "lost"), of_cluster(server(1), "lost")], settled=True))
+    assert world.found == ["10.0.0.1:8300"]
+    await world.tell(change(of_cluster(server(2), "restored")), change(of_cluster(CLIENT, "restored")))
+    assert world.found == []
+    world.servers._switches_at -= 3600
+    assert world.found == ["10.0.0.2:8300"]
