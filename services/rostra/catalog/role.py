@@ -579,8 +579,9 @@ class CatalogRole:
             self._close()
 
     def _close(self) -> None:
-        kind = KINDS[DIVERGED]
-        refusal = f"server {self._identity.name} refuses requests. {kind.text} {kind.advice}" if self._has_diverged else self._disagreement
+        refusal, kind = self._disagreement, KINDS[DIVERGED]
+        if self._has_diverged:
+            refusal = f"server {self._identity.name} refuses requests. {kind.text} {kind.advice}".removesuffix(".")
         self.access.close(refusal)
         if refusal:
             self.stream_servicer.end_watches(NotServed(refusal))

@@ -68,7 +68,8 @@ def test_it_refuses_every_read_also_for_a_client_that_has_no_other_server(tmp_pa
         assert CURE in second.api.put("/v1/kv/written", within_s=SOON_S).text
         status = second.run("status")
         assert (status.returncode, CURE in " ".join((status.stdout + status.stderr).split())) == (2, True), status
-        advises(cluster.server, "identity", CURE)
+        for server in (second, cluster.server):
+            advises(server, "identity", CURE)
         has_recovered_data(client)
 
         cluster.server.kill()

@@ -20,7 +20,7 @@ WELL: Final = {
     "progress": "No server reports that its disk or its catalog hangs.",
 }
 """By subject, the text if there is no trouble. Other subjects have a verdict only while there is one."""
-REFUSALS: Final = ("new_cluster", "no_member", "log_lost", "wrong_service")
+REFUSALS: Final = ("new_cluster", "no_member", "log_lost", "log_diverged", "wrong_service")
 NEWER: Final = Kind("progress", False, "It reports a problem that this version does not recognize.", "Run rostra status on that node.")
 _SUBJECTS: Final = tuple(dict.fromkeys(kind.subject for kind in KINDS.values()))
 _GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
