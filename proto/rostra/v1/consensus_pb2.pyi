@@ -753,6 +753,7 @@ class Leadership(_message.Message):
     COMMIT_INDEX_FIELD_NUMBER: _builtins.int
     NEEDS_NO_LEADER_FIELD_NUMBER: _builtins.int
     NEEDED_INDEX_FIELD_NUMBER: _builtins.int
+    HAS_DIVERGED_FIELD_NUMBER: _builtins.int
     term: _builtins.int
     """Current term."""
     leader: _builtins.str
@@ -769,6 +770,8 @@ class Leadership(_message.Message):
     """Nobody leads, but this server takes reads and writes all the same. Only with the log on etcd."""
     needed_index: _builtins.int
     """A state that has applied this index is as fresh as last_contact_ms says. This server may not have the entry yet. 0: not told."""
+    has_diverged: _builtins.bool
+    """The cluster has lost entries that this server has committed, so its state is wrong. No leader is named then. Since version 0.12."""
     def __init__(
         self,
         *,
@@ -780,10 +783,11 @@ class Leadership(_message.Message):
         commit_index: _builtins.int = ...,
         needs_no_leader: _builtins.bool = ...,
         needed_index: _builtins.int = ...,
+        has_diverged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "is_leader", b"is_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "needed_index", b"needed_index", "needs_no_leader", b"needs_no_leader", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "has_diverged", b"has_diverged", "is_leader", b"is_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "needed_index", b"needed_index", "needs_no_leader", b"needs_no_leader", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

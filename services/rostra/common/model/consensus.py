@@ -145,6 +145,8 @@ class Leadership(Struct, frozen=True):
     """Nobody leads, but the server takes reads and writes all the same. Only with the log on etcd."""
     needed_index: int = 0
     """A state that has applied this index is as fresh as ``last_contact_ms`` says. 0: not told, as by consensus up to version 0.11."""
+    has_diverged: bool = False
+    """The cluster has lost entries that the server has committed, so its state is wrong. No leader is named then."""
 
 
 class RaftMember(Struct, frozen=True):
