@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
@@ -20,8 +19,6 @@ from rostra.gateway.server.protocol import HttpProtocol
 from rostra.gateway.server.sockets import Sockets
 from rostra.gateway.settings import GatewaySettings, Limits
 from rostra.gateway.traffic import Traffic
-
-log = logging.getLogger("rostra.gateway")
 
 
 class GatewayRole:
@@ -88,9 +85,6 @@ class GatewayRole:
         await self._sockets.start()
         self._started = True
         QUERIES.watch("rpc.queries_blocking", lambda: self._reads.query_slots.taken)
-        for scheme, addresses in (("HTTP", self._sockets.addresses), ("HTTPS", self._sockets.secure_addresses)):
-            for address in addresses:
-                log.info("%s listening", scheme, extra={"address": address})
 
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Opens a connection from within this process. It is served like any other, also without ``start``."""

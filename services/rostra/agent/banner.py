@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import socket
+from typing import Final
+
 from rostra.agent.config import Settings
+from rostra.agent.own_ports import Port, is_in_use
 from rostra.common.listening import UNIX
 from rostra.common.model.addresses import host_port
 from rostra.common.model.identity import Identity
 from rostra.version import VERSION
+
+IN_USE: Final = "in use"
 
 
 def banner(settings: Settings, identity: Identity) -> str:
@@ -19,6 +25,7 @@ def banner(settings: Settings, identity: Identity) -> str:
         str(is_on).lower() for is_on in (has_gossip_key, agents.has_authority, agents.is_on and agents.verify_incoming)
     )
     in_gossip = f"{addresses.advertise} (LAN: {ports.serf_lan}, WAN: {ports.serf_wan})"
+    http, grpc, dns = (IN_USE if _is_taken(settings, name) else getattr(ports, name) for name in ("http", "grpc", "dns"))
     rows = [
         ("Version", f"'{VERSION}'"),
         ("Node name", f"'{identity.name}'"),
@@ -26,7 +33,7 @@ def banner(settings: Settings, identity: Identity) -> str:
         ("Datacenter", f"'{identity.datacenter}'"),
         ("Server", f"{str(settings.server.enabled).lower()} (Bootstrap: {str(settings.server.bootstrap).lower()})"),
         ("Roles", ", ".join(settings.roles.run)),
-        ("Client Addr", f"[{' '.join(addresses.client)}] (HTTP: {ports.http}, HTTPS: {ports.https}, gRPC: {ports.grpc}, DNS: {ports.dns})"),
+        ("Client Addr", f"[{' '.join(addresses.client)}] (HTTP: {http}, HTTPS: {ports.https}, gRPC: {grpc}, DNS: {dns})"),
         ("Replica of", ", ".join(settings.roles.servers)) if settings.roles.is_replica else ("Cluster Addr", in_gossip),
         ("Encrypt", f"Gossip: {encrypted}, TLS-Outgoing: {outgoing}, TLS-Incoming: {incoming}, Auto-Encrypt-TLS: {automatic}"),
     ]
@@ -48,7 +55,17 @@ def dev_role_banner(settings: Settings) -> str:
     }
     lines = [f"==> Starting rostra {roles.run[0]} {VERSION} in development mode. Do not use it in production."]
     for protocol, hosts, port in listeners.get(roles.run[0], ()):
-        lines += [f"{protocol:>8}: {host if host.startswith(UNIX) else host_port(host, port)}" for host in hosts if port > 0]
+        places = [host if host.startswith(UNIX) else host_port(host, port) for host in hosts if port > 0]
+        lines += [f"{protocol:>8}: {place}" for place in ([IN_USE] if _is_taken(settings, protocol.lower()) else places)]
     if address := roles.grpc_addr or roles.dev_addr:
         lines.append(f"{'gRPC':>8}: {address}")
     return "\n".join([*lines, ""])
+
+
+def _is_taken(settings: Settings, name: str) -> bool:
+    """Whether the process will start without this default port on one of its addresses. The banner precedes the listeners."""
+    if name not in settings.ports.unasked or (number := getattr(settings.ports, name)) <= 0:
+        return False
+    kinds = (socket.SOCK_STREAM, socket.SOCK_DGRAM) if name == "dns" else (socket.SOCK_STREAM,)
+    hosts = [host for host in getattr(settings.addresses, name) if not host.startswith(UNIX)]
+    return any(is_in_use(Port(host, number, kind)) for host in hosts for kind in kinds)

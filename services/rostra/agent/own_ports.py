@@ -79,8 +79,18 @@ def own_sockets() -> Iterator[socket.socket]:
             borrowed.detach()
 
 
+def is_in_use(port: Port) -> bool:
+    """Whether some process has the port."""
+    return _bind_error(port) == errno.EADDRINUSE
+
+
 def _is_closed(port: Port) -> bool:
     """Whether the port could be bound again, or its address is gone. A lack of descriptors or of rights says nothing about it."""
+    return _bind_error(port) in (0, errno.EADDRNOTAVAIL)
+
+
+def _bind_error(port: Port) -> int | None:
+    """Returns the error number of an attempt to bind the port; 0 if it has succeeded."""
     family = socket.AF_INET6 if ":" in port.host else socket.AF_INET
     try:
         with socket.socket(family, port.kind) as probe:
@@ -90,8 +100,8 @@ def _is_closed(port: Port) -> bool:
                 probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             probe.bind((port.host, port.number))
     except OSError as error:
-        return error.errno == errno.EADDRNOTAVAIL
-    return True
+        return error.errno
+    return 0
 
 
 def _has_network() -> bool | None:

@@ -7,11 +7,13 @@ import contextlib
 import logging
 import socket
 import ssl
+from functools import partial
 from typing import Final
 
 from rostra.common.accepting import Listener
 from rostra.common.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports, remove_closed_socket
-from rostra.common.telemetry.troubles import report_taken_port
+from rostra.common.model.addresses import host_port
+from rostra.common.taken_ports import TakenPorts
 from rostra.dns.datagram import DatagramDoor
 from rostra.dns.responder import Responder
 from rostra.dns.stream import Connection, Connections
@@ -40,17 +42,19 @@ class Driver:
         self._paths: list[str] = []
         self._ports = ports
         self._unserved: list[tuple[socket.socket, ssl.SSLContext | None]] = []
+        self._is_serving = False
+        self._taken = TakenPorts()
 
     async def start(self) -> None:
         """Opens all sockets. If a port is taken, raises ``RostraError`` with its address and port, and leaves no socket open. A port that
-        no setting asks for may be taken: it stays closed, with a warning. If another process answers there, this one does only after
+        no setting asks for may be taken: it opens once it is free. If another process answers there, this one does only after
         ``serve``."""
         try:
             for address in self._responder.settings.addresses:
                 if address.startswith(UNIX):
                     self._listen_on_path(address.removeprefix(UNIX))
                 else:
-                    self._listen(address)
+                    await self._listen(address)
         except BaseException:
             await self.stop()
             raise
@@ -59,6 +63,7 @@ class Driver:
 
     def serve(self) -> None:
         """Begins to take questions, unless it has."""
+        self._is_serving = True
         while self._unserved:
             opened, tls = self._unserved.pop(0)
             if opened.type is socket.SOCK_DGRAM:
@@ -70,6 +75,7 @@ class Driver:
         """If another process serves the ports, leaves new questions to it, and answers those that this one has taken."""
         if not self._ports.is_shared():
             return
+        await self._taken.close()
         self._paths = []
         for door in self._datagram_doors:
             door.stop_reading()
@@ -83,6 +89,7 @@ class Driver:
 
     async def stop(self) -> None:
         """Closes every socket and aborts all connections."""
+        await self._taken.close()
         while self._unserved:
             self._unserved.pop()[0].close()
         for door in self._datagram_doors:
@@ -95,34 +102,38 @@ class Driver:
             remove_closed_socket(path)
         self._datagram_doors, self._servers, self._paths = [], [], []
 
-    def _listen(self, address: str) -> None:
+    async def _listen(self, address: str) -> None:
         settings = self._responder.settings
         try:
-            udp, tcp = bind_both(address, settings.port, reuse_port=settings.shares_port, ports=self._ports)
+            await self._listen_plain(address)
         except AddressTaken as error:
             if not settings.is_port_optional:
                 raise
-            report_taken_port(error)
-            return
-        self._unserved += [(udp, None), (tcp, None)]
-        self.endpoints += ((address, udp.getsockname()[1]),)
+            self._taken.open_when_free(error, partial(self._listen_plain, address))
         if settings.tls is not None:
             secure = self._ports.port("DNS over TLS port", address, settings.tls_port, socket.SOCK_STREAM, reuse_port=settings.shares_port)
             self.tls_endpoints += ((address, secure.getsockname()[1]),)
-            self._unserved.append((secure, settings.tls))
-        if address == ALL_IPV4:
-            self._listen_on_ipv6()
+            self._add(secure, "DNS over TLS port", settings.tls)
 
-    def _listen_on_ipv6(self) -> None:
-        """Opens what ``0.0.0.0`` implies, with the ports of that address."""
-        settings, port = self._responder.settings, self.endpoints[-1][1]
-        wanted: list[tuple[str, int, socket.SocketKind, ssl.SSLContext | None]]
-        wanted = [("DNS port", port, socket.SOCK_DGRAM, None), ("DNS port", port, socket.SOCK_STREAM, None)]
-        if settings.tls is not None:
-            wanted.append(("DNS over TLS port", self.tls_endpoints[-1][1], socket.SOCK_STREAM, settings.tls))
-        for door, number, kind, tls in wanted:
-            if opened := self._ports.implied_port(door, settings.addresses, number, kind, reuse_port=settings.shares_port):
-                self._unserved.append((opened, tls))
+    async def _listen_plain(self, address: str) -> None:
+        settings = self._responder.settings
+        udp, tcp = bind_both(address, settings.port, reuse_port=settings.shares_port, ports=self._ports)
+        port = udp.getsockname()[1]
+        self.endpoints += ((address, port),)
+        self._add(udp, "DNS port")
+        self._add(tcp, "DNS port")
+        log.info("DNS listening", extra={"address": host_port(address, port)})
+        if self._is_serving:
+            self.serve()
+
+    def _add(self, opened: socket.socket, door: str, tls: ssl.SSLContext | None = None) -> None:
+        """Adds a socket, and the one for IPv6 that ``0.0.0.0`` implies."""
+        settings, (address, port) = self._responder.settings, opened.getsockname()[:2]
+        self._unserved.append((opened, tls))
+        if address != ALL_IPV4:
+            return
+        if implied := self._ports.implied_port(door, settings.addresses, port, opened.type, reuse_port=settings.shares_port):
+            self._unserved.append((implied, tls))
 
     def _listen_on_path(self, path: str) -> None:
         """Listens on a unix stream socket. Its messages have the same format as over TCP."""

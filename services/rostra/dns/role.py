@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import random
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -11,7 +10,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from rostra.common.listening import OWN_PORTS, Ports
-from rostra.common.model.addresses import host_port
 from rostra.dns import metrics
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
@@ -35,8 +33,6 @@ _LOOK_S: Final = 5.0
 """How often the role checks that it still knows its token. That sends nothing."""
 _UNUSED_S: Final = 300.0
 """A cached answer that is not used for this time, or at most twice as long, is dropped."""
-
-_log = logging.getLogger("rostra.dns")
 
 
 class DnsRole:
@@ -94,8 +90,6 @@ class DnsRole:
     async def start(self) -> None:
         """Binds the sockets. Raises ``RostraError`` with the port that is taken. Questions before ``run`` get SERVFAIL or no answer."""
         await self._driver.start()
-        for address, port in self.endpoints:
-            _log.info("DNS listening", extra={"address": host_port(address, port)})
 
     async def run(self) -> None:
         """Runs the tasks of questions that cannot be answered at once, until cancelled."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import socket
 import ssl
 from collections.abc import Callable
@@ -12,11 +13,13 @@ from typing import Final
 from rostra.common.accepting import Listener
 from rostra.common.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports, remove_closed_socket
 from rostra.common.model.addresses import host_port
-from rostra.common.telemetry.troubles import report_taken_port
+from rostra.common.taken_ports import TakenPorts
 from rostra.errors import AddressTaken
 from rostra.gateway.server.door import Door
 from rostra.gateway.server.protocol import HttpProtocol
 from rostra.gateway.settings import GatewaySettings
+
+log = logging.getLogger("rostra.gateway")
 
 _FULL: Final = b"Too many connections: this agent reserves its remaining file descriptors for the Raft log and for peers"
 REFUSAL: Final = (
@@ -47,28 +50,34 @@ class Sockets:
         self._on_wait = on_wait
         self._servers: list[Listener] = []
         self._paths: list[str] = []
+        self._taken = TakenPorts()
 
     async def start(self) -> None:
-        """Binds every address, or none: raises an error that names an address in use. If the HTTP port is optional and in use, it only logs
-        a warning and leaves the port closed."""
+        """Binds every address, or none: raises an error that names an address in use. If the HTTP port is optional and in use, it opens
+        once it is free."""
         settings = self._settings
         try:
             for address in settings.http_addresses:
                 if address.startswith(UNIX) or settings.http_port >= 0:
-                    self._bind_http(address)
+                    await self._listen_or_wait(address)
             for address in settings.https_addresses if self._tls is not None and settings.https_port >= 0 else ():
                 self.secure_addresses.append(self._bind("HTTPS", address, settings.https_port, self._tls))
+                log.info("HTTPS listening", extra={"address": self.secure_addresses[-1]})
         except BaseException:
             await self.stop()
             raise
 
-    def _bind_http(self, address: str) -> None:
+    async def _listen_or_wait(self, address: str) -> None:
         try:
-            self.addresses.append(self._bind("HTTP", address, self._settings.http_port))
+            await self._listen(address)
         except AddressTaken as error:
             if address.startswith(UNIX) or not self._settings.is_http_port_optional:
                 raise
-            report_taken_port(error)
+            self._taken.open_when_free(error, partial(self._listen, address))
+
+    async def _listen(self, address: str) -> None:
+        self.addresses.append(self._bind("HTTP", address, self._settings.http_port))
+        log.info("HTTP listening", extra={"address": self.addresses[-1]})
 
     def _bind(self, kind: str, address: str, port: int, tls: ssl.SSLContext | None = None) -> str:
         """Listens at an IP address or ``unix://PATH``. Returns the address with its actual port."""
@@ -94,6 +103,7 @@ class Sockets:
 
     async def stop(self, *, has_successor: bool = False) -> None:
         """Accepts no more connections, and closes the open ones after their answers. ``has_successor``: as in ``Door.stop``."""
+        await self._taken.close()
         is_shared = self._ports.is_shared()
         await asyncio.gather(*(server.finish() for server in self._servers))
         for server in self._servers:

@@ -71,7 +71,7 @@ class Ports(Group, frozen=True):
     server: int
     admission: int
     unasked: tuple[str, ...]
-    """Those of ``dns``, ``http`` and ``grpc`` that have their default port. If another process uses such a port, the door stays closed."""
+    """Those of ``dns``, ``http`` and ``grpc`` that have their default port. If such a port is taken, it opens once it is free."""
 
 
 class PublicGrpc(Group, frozen=True):

@@ -1,7 +1,7 @@
 """The metrics port. If processes of one node have the same ``metrics_addr``, the first one listens there and answers for the whole node.
 
 ``/metrics`` has the text format of Prometheus. ``/health/live`` answers 200 while the event loop runs; it does not depend on a leader.
-``/health/ready`` answers 200 if every role is ready, otherwise 503 with the names of the roles that are not. With ``?voter``, a process
+``/health/ready`` answers 200 if every role is ready and no port is taken, otherwise 503 with their names. With ``?voter``, a process
 with consensus also needs its vote. ``/health/connected`` also requires contact with a leader.
 """
 
@@ -16,12 +16,15 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from rostra.agent.node.node import Node
+from rostra.agent.node.roster import troubles_of
 from rostra.agent.process import Role
 from rostra.common.accepting import Listener, as_streams
 from rostra.common.listening import bind_port, refusal
 from rostra.common.model.processes import ProcessState
 from rostra.common.rpc.time_slices import take_turn
 from rostra.common.sending import SendProgress
+from rostra.common.taken_ports import taken_in
+from rostra.common.telemetry import troubles
 from rostra.common.telemetry.consul_names import NO_OTHERS, exposition
 from rostra.common.telemetry.metrics import TEXT_FORMAT
 from rostra.connecting.streams import write_if_open
@@ -142,7 +145,8 @@ class MetricsPort(_HttpPort):
     def not_ready(self) -> list[str]:
         others = [each for each in self._node.listed() if each.id != self._node.own.id] if self._is_shared else []
         waiting = dict.fromkeys(part.name for part in self._parts if not part.ready)
-        return [*waiting, *(each.name for each in others if each.state != ProcessState.RUNNING.value)]
+        taken = dict.fromkeys(taken_in([*troubles.present(), *(trouble for each in others for trouble in troubles_of(each))]))
+        return [*waiting, *taken, *(each.name for each in others if each.state != ProcessState.RUNNING.value)]
 
     @property
     def _is_shared(self) -> bool:

@@ -90,7 +90,7 @@ KINDS: Final[Mapping[str, Kind]] = {
         "network",
         True,
         "A port of the node cannot be reached.",
-        "Restart that process. If it shares another container's network, restart it after that container.",
+        "Free a port that is in use. Otherwise, restart that process: if it shares another container's network, after that container.",
     ),
     "port_full": Kind(
         "network",

@@ -11,6 +11,7 @@ import contextlib
 import logging
 import socket
 from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property, partial
 from typing import Any, Final
 
 import grpc
@@ -30,6 +31,7 @@ from rostra.common.rpc.intake_turns import Senders
 from rostra.common.rpc.reflection import reflection_handlers
 from rostra.common.rpc.status import end_call
 from rostra.common.rpc.targets import only_its_family, to_grpc
+from rostra.common.taken_ports import TakenPorts
 from rostra.connecting.keepalive import ANSWER_S, QUIET_S
 from rostra.connecting.stopping import draining
 from rostra.errors import AddressTaken, RostraError
@@ -75,7 +77,7 @@ class PortLimits(Struct, frozen=True):
 
 
 class Door:
-    """One gRPC server. ``name`` is for operators, for example "gRPC port" or "role API"."""
+    """A gRPC server. ``name`` is for operators, for example "gRPC port" or "role API"."""
 
     def __init__(
         self,
@@ -86,7 +88,7 @@ class Door:
         credentials: grpc.ServerCredentials | None = None,
         *,
         ownership: Ownership = OF_OWNER,
-        if_taken: Callable[[AddressTaken], None] | None = None,
+        is_optional: bool = False,
         is_public: bool = False,
         ports: Ports = OWN_PORTS,
         limits: PortLimits | None = None,
@@ -96,7 +98,7 @@ class Door:
         marked: Callable[[], Handlers] | None = None,
     ) -> None:
         """With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``. With
-        ``if_taken``, a TCP address that another process uses is only reported to it.
+        ``is_optional``, a TCP address that another process uses opens once it is free.
         ``is_public``: it is the gRPC port of the gateway. gRPC cannot take a socket of another process, so
         it shares ``ports`` by ``SO_REUSEPORT``. With ``recipient``, calls that are meant for another process are refused.
         ``explain_missing`` returns the error message for a path without a method.
@@ -104,7 +106,8 @@ class Door:
         self._marked = marked
         self.name = name
         self._ownership = ownership
-        self._if_taken = if_taken
+        self._is_optional = is_optional
+        self._taken = TakenPorts()
         self._is_public = is_public
         self._ports = ports
         self._calls = 0
@@ -118,35 +121,25 @@ class Door:
         self._keepalive_s = keepalive_s
         self._recipient = recipient
         self._explain_missing = explain_missing
-        self._server: aio.Server | None = None
+        self._servers: list[aio.Server] = []
+        """A running server cannot add an address, so each one that opens late has its own."""
 
     async def start(self) -> None:
         """Opens the listeners. Raises a ``RostraError`` that names the door and the address if an address is in use."""
-        self._server = aio.server(options=self._options(), maximum_concurrent_rpcs=MAX_CALLS)
-        handlers = Handlers()
-        handlers.merge(self._handlers)
-        handlers.merge(health_handlers(self._readiness))
-        methods = {path: self._counted(handler) for path, handler in handlers.methods.items()}
-        table = _Table(methods, is_public=self._is_public, recipient=self._recipient, marked=self._marked)
-        tables = [table, *reflection_handlers(handlers.services, methods)]
-        if self._limits is not None and self._limits.senders is not None:
-            tables = [intake.Intake(tables, self._limits.senders, self._limits.handshake_timeout_s)]
-        self._server.add_generic_rpc_handlers(tables)
-        if self._explain_missing is not None:
-            self._server.add_generic_rpc_handlers((_Missing(self._explain_missing),))
+        self._servers.append(server := self._new_server())
         for address in self.addresses:
             if address.startswith(f"{ALL_IPV4}:") and f"[::]{address.removeprefix(ALL_IPV4)}" in self.addresses:
                 continue  # gRPC takes "::" for both IP versions
             try:
                 with self._ports.beside_others(f"{self.name} {address}") as is_shared:
-                    self._listen(self._server, address, is_shared=is_shared)
+                    self._listen(server, address, is_shared=is_shared)
             except AddressTaken as error:
-                if self._if_taken is None or address.startswith("unix:"):
+                if not self._is_optional or address.startswith("unix:"):
                     raise
-                self._if_taken(error)
+                self._taken.open_when_free(error, partial(self._open_late, address))
             else:
                 self._open.append(address)
-        await self._server.start()
+        await server.start()
         for address in self._open:
             log.info("%s listening", self.name, extra={"address": address})
             if address.startswith("unix:"):
@@ -155,21 +148,49 @@ class Door:
     async def stop(self) -> None:
         """Accepts no new calls, and closes. Single calls that have begun get ``FINISH_S`` to end, streams ``STOP_GRACE_S``. If the caller
         is cancelled, the door closes immediately."""
-        if self._server is None:
+        await self._taken.close()
+        if not self._servers:
             return
         try:
-            async with draining(self._server) as drained:
-                await asyncio.wait([drained], timeout=STOP_GRACE_S)
+            async with contextlib.AsyncExitStack() as stack:
+                drained = [await stack.enter_async_context(draining(server)) for server in self._servers]
+                await asyncio.wait(drained, timeout=STOP_GRACE_S)
                 if self._calls:
                     self._idle.clear()
                     with contextlib.suppress(TimeoutError):
                         await asyncio.wait_for(self._idle.wait(), FINISH_S)
-                    await asyncio.wait([drained], timeout=STOP_GRACE_S)  # the last answers are on their way
+                    await asyncio.wait(drained, timeout=STOP_GRACE_S)  # the last answers are on their way
         finally:
             for address in self._open:
                 if address.startswith("unix:"):
                     remove_closed_socket(address.removeprefix("unix:"))
 
+    async def _open_late(self, address: str) -> None:
+        with self._ports.beside_others(f"{self.name} {address}") as is_shared:
+            if not is_shared:  # a server for each attempt would be expensive
+                _refuse_taken_port(self.name, address)
+            server = self._new_server()
+            self._listen(server, address, is_shared=is_shared)
+        self._servers.append(server)
+        await server.start()
+        log.info("%s listening", self.name, extra={"address": address})
+
+    def _new_server(self) -> aio.Server:
+        server = aio.server(options=self._options, maximum_concurrent_rpcs=MAX_CALLS)
+        handlers = Handlers()
+        handlers.merge(self._handlers)
+        handlers.merge(health_handlers(self._readiness))
+        methods = {path: self._counted(handler) for path, handler in handlers.methods.items()}
+        table = _Table(methods, is_public=self._is_public, recipient=self._recipient, marked=self._marked)
+        tables = [table, *reflection_handlers(handlers.services, methods)]
+        if self._limits is not None and self._limits.senders is not None:
+            tables = [intake.Intake(tables, self._limits.senders, self._limits.handshake_timeout_s)]
+        server.add_generic_rpc_handlers(tables)
+        if self._explain_missing is not None:
+            server.add_generic_rpc_handlers((_Missing(self._explain_missing),))
+        return server
+
+    @cached_property
     def _options(self) -> list[tuple[str, int]]:
         interval_ms, timeout_ms = map(_milliseconds, self._keepalive_s)
         options = [*_OPTIONS, ("grpc.keepalive_time_ms", interval_ms), ("grpc.http2.ping_timeout_ms", timeout_ms)]

@@ -52,9 +52,3 @@ def _short(text: str) -> str:
     """A name from gossip need not be valid Unicode."""
     short = text if len(text) <= MAX_DETAILS_CHARACTERS else f"{text[: MAX_DETAILS_CHARACTERS - 3]}..."
     return short.encode(errors="replace").decode()
-
-
-def report_taken_port(error: Exception) -> None:
-    """Reports that the process runs without a default port, because another one uses it."""
-    log.warning("%s; it stays closed, since no setting asks for it", error)
-    report("port_closed", f"{error}. Free the port, or set another in the ports block (-1 disables it).", source=str(error))

@@ -52,7 +52,7 @@ async def race(owner: str, address: str, iterations: int) -> None:
     handlers = Handlers({"/test/Hang": grpc.unary_stream_rpc_method_handler(hang)})
     door = doors.Door("door", [address], handlers, {})
     await door.start()
-    server: Any = door._server
+    server: Any = door._servers[0]
     real_stop = server.stop
 
     async def stop(grace: float | None) -> None:
