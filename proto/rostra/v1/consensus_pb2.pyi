@@ -844,6 +844,7 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     CONTACTS_FIELD_NUMBER: _builtins.int
     LINKS_FIELD_NUMBER: _builtins.int
     PEERS_FIELD_NUMBER: _builtins.int
+    ELECTION_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Cluster ID; empty before bootstrap."""
     state: _builtins.str
@@ -882,6 +883,10 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     def peers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """HOST:PORT of each known server, as in /v1/status/peers. Only on port 8502."""
 
+    @_builtins.property
+    def election(self) -> Global___Election:
+        """What an election or the bootstrap needs. Only while a server with a Raft log knows no leader, and not on port 8502."""
+
     def __init__(
         self,
         *,
@@ -896,14 +901,59 @@ class ConsensusServiceGetStatusResponse(_message.Message):
         contacts: Global___ServerContacts | None = ...,
         links: Global___ServerLinks | None = ...,
         peers: _abc.Iterable[_builtins.str] | None = ...,
+        election: Global___Election | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["contacts", b"contacts", "id", b"id", "leadership", b"leadership", "links", b"links", "progress", b"progress"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["contacts", b"contacts", "election", b"election", "id", b"id", "leadership", b"leadership", "links", b"links", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "command_level", b"command_level", "contacts", b"contacts", "id", b"id", "leadership", b"leadership", "links", b"links", "peers", b"peers", "progress", b"progress", "state", b"state", "stats", b"stats", "ticket_digest", b"ticket_digest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "command_level", b"command_level", "contacts", b"contacts", "election", b"election", "id", b"id", "leadership", b"leadership", "links", b"links", "peers", b"peers", "progress", b"progress", "state", b"state", "stats", b"stats", "ticket_digest", b"ticket_digest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConsensusServiceGetStatusResponse: _TypeAlias = ConsensusServiceGetStatusResponse  # noqa: Y015
+
+@_typing.final
+class Election(_message.Message):
+    """Election is what a server without a leader knows."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VOTERS_FIELD_NUMBER: _builtins.int
+    LAST_LOG_TERM_FIELD_NUMBER: _builtins.int
+    LAST_LOG_INDEX_FIELD_NUMBER: _builtins.int
+    BOOTSTRAP_FIELD_NUMBER: _builtins.int
+    EXPECTED_SERVERS_FIELD_NUMBER: _builtins.int
+    FOUND_SERVERS_FIELD_NUMBER: _builtins.int
+    last_log_term: _builtins.int
+    """The term of the last entry in its log."""
+    last_log_index: _builtins.int
+    """The index of that entry."""
+    bootstrap: _builtins.str
+    """Why it has no cluster yet, as in its log. Empty if it has one."""
+    expected_servers: _builtins.int
+    """The highest bootstrap_expect among the live servers."""
+    found_servers: _builtins.int
+    """The number of live servers in gossip, including this one."""
+    @_builtins.property
+    def voters(self) -> _containers.RepeatedCompositeFieldContainer[_raft_pb2.RaftMember]:
+        """The voters of its latest configuration."""
+
+    def __init__(
+        self,
+        *,
+        voters: _abc.Iterable[_raft_pb2.RaftMember] | None = ...,
+        last_log_term: _builtins.int = ...,
+        last_log_index: _builtins.int = ...,
+        bootstrap: _builtins.str = ...,
+        expected_servers: _builtins.int = ...,
+        found_servers: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bootstrap", b"bootstrap", "expected_servers", b"expected_servers", "found_servers", b"found_servers", "last_log_index", b"last_log_index", "last_log_term", b"last_log_term", "voters", b"voters"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Election: _TypeAlias = Election  # noqa: Y015
 
 @_typing.final
 class ServerLinks(_message.Message):

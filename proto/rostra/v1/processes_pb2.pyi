@@ -501,6 +501,7 @@ class ProcessOrder(_message.Message):
     METRICS_FIELD_NUMBER: _builtins.int
     LEAVING_MS_FIELD_NUMBER: _builtins.int
     STOP_FIELD_NUMBER: _builtins.int
+    DNS_NAME_FIELD_NUMBER: _builtins.int
     reload: _builtins.bool
     """Read the configuration and the certificates again."""
     stats: _builtins.bool
@@ -511,6 +512,8 @@ class ProcessOrder(_message.Message):
     """The node is leaving: exit this many milliseconds after the gossip process exits."""
     stop: _builtins.bool
     """Exit immediately."""
+    dns_name: _builtins.str
+    """Resolve this name, if the process has the dns role."""
     @_builtins.property
     def token(self) -> _agent_pb2.SetTokenRequest:
         """Use this token."""
@@ -529,12 +532,13 @@ class ProcessOrder(_message.Message):
         metrics: _builtins.bool = ...,
         leaving_ms: _builtins.int = ...,
         stop: _builtins.bool = ...,
+        dns_name: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["dns_name", b"dns_name", "kind", b"kind", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kind", b"kind", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dns_name", b"dns_name", "kind", b"kind", "leaving_ms", b"leaving_ms", "logs", b"logs", "metrics", b"metrics", "reload", b"reload", "stats", b"stats", "stop", b"stop", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["reload", "token", "logs", "stats", "metrics", "leaving_ms", "stop"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["reload", "token", "logs", "stats", "metrics", "leaving_ms", "stop", "dns_name"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -573,6 +577,7 @@ class OrderOutcome(_message.Message):
     STATS_FIELD_NUMBER: _builtins.int
     SERIES_FIELD_NUMBER: _builtins.int
     FAMILIES_FIELD_NUMBER: _builtins.int
+    DNS_FIELD_NUMBER: _builtins.int
     error: _builtins.str
     """Why the order was not carried out."""
     @_builtins.property
@@ -595,6 +600,10 @@ class OrderOutcome(_message.Message):
     def families(self) -> _containers.RepeatedCompositeFieldContainer[Global___MetricFamily]:
         """For metrics: all others."""
 
+    @_builtins.property
+    def dns(self) -> Global___DnsOutcome:
+        """For dns_name."""
+
     def __init__(
         self,
         *,
@@ -604,14 +613,45 @@ class OrderOutcome(_message.Message):
         stats: _abc.Mapping[_builtins.str, _agent_pb2.StatGroup] | None = ...,
         series: _abc.Iterable[Global___MetricSeries] | None = ...,
         families: _abc.Iterable[Global___MetricFamily] | None = ...,
+        dns: Global___DnsOutcome | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["reload", b"reload"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns", "reload", b"reload"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "families", b"families", "lines", b"lines", "reload", b"reload", "series", b"series", "stats", b"stats"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dns", b"dns", "error", b"error", "families", b"families", "lines", b"lines", "reload", b"reload", "series", b"series", "stats", b"stats"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___OrderOutcome: _TypeAlias = OrderOutcome  # noqa: Y015
+
+@_typing.final
+class DnsOutcome(_message.Message):
+    """DnsOutcome is a DNS response without its records."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CODE_FIELD_NUMBER: _builtins.int
+    ANSWERED_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    code: _builtins.str
+    """The response code, for example "SERVFAIL"."""
+    answered: _builtins.bool
+    """Whether the response has a record."""
+    reason: _builtins.str
+    """The text of its extended error, if any."""
+    def __init__(
+        self,
+        *,
+        code: _builtins.str = ...,
+        answered: _builtins.bool = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered", b"answered", "code", b"code", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DnsOutcome: _TypeAlias = DnsOutcome  # noqa: Y015
 
 @_typing.final
 class MetricSeries(_message.Message):

@@ -22,6 +22,7 @@
 ``process``      starts all roles in order, runs them, stops them in reverse
 ``housekeeping`` the slow timer; open files, lag of the event loop, garbage
 ``vitals``       reports if changes wait, views are old or ports are closed; ``own_ports`` finds the ports
+``first_start``  keeps a new server from warning while it waits for the others
 ``full_ports``   reports the ports that are at their connection limit
 ``workers``      further processes that answer DNS
 ``supervision``  notifies the service manager (systemd); ``sandbox`` reports if its sandbox falsifies script checks

@@ -38,7 +38,7 @@ import uvloop
 import rostra.views.metrics  # noqa: F401 - every process exports these metrics, even without views
 from rostra.agent.banner import banner, dev_role_banner
 from rostra.agent.compose.composition import Composition, compose
-from rostra.agent.compose.node import build_checks, external_log
+from rostra.agent.compose.node import build_checks, build_vitals, external_log
 from rostra.agent.config import Loaded, load
 from rostra.agent.config.flags import asks_for_help
 from rostra.agent.config.layouts.shared import LOCAL_IN_GATEWAY
@@ -55,7 +55,6 @@ from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tokens import AgentTokens
-from rostra.agent.vitals import Vitals
 from rostra.agent.wiring import Wiring
 from rostra.agent.workers import WORKER_VARIABLE, end_with_parent
 from rostra.common.disk_threads import on_disk
@@ -254,7 +253,7 @@ class _Agent:
         settings, consensus, views, remote = context.settings, built.consensus, built.views, self._remote_identity
         knows_node = context.wiring.is_here("gossip") or (remote is not None and not remote.is_provisional)
         checked = combine(build_checks(context, built.control, consensus, views, knows_node=knows_node), built.services)
-        parts = [*checked.parts, Vitals(checked.measures)]
+        parts = [*checked.parts, *build_vitals(context, checked.measures)]
         if remote is not None:
             engine = consensus.role.consensus if consensus else None
             remote.follow(built.control.node.own, context.tokens, views.discovered if views else None, engine)

@@ -37,6 +37,8 @@ OVERLOAD_PAUSE_S = 0.25
 """Before a write is repeated that an overloaded cluster has refused."""
 OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
 HOW_TO_SIGN_IN = "Set CONSUL_HTTP_TOKEN, or load admin.env or a file created by rostra grant."
+UNCHECKED = "so the token cannot be checked"
+"""The end of the error of an agent without a leader, for example before the first election."""
 FILTERED_HEADER = "x-consul-results-filtered-by-acls"
 """An agent sends it with the value ``true`` if it has left out what the token may not read."""
 EMPTY = (b"", b"[]", b"{}", b"null")
@@ -52,7 +54,8 @@ class Refused(RostraError):
 
     def __init__(self, doing: str, code: int, body: str) -> None:
         reason = " ".join(body.split())
-        super().__init__(f"{_failed(doing)}: Unexpected response code: {code}" + (f" ({reason})" if reason else ""))
+        advice = ". Run rostra status, which shows the cause without a token" if reason.endswith(UNCHECKED) else ""
+        super().__init__(f"{_failed(doing)}: Unexpected response code: {code}" + (f" ({reason})" if reason else "") + advice)
         self.code = code
         self.reason = reason
 

@@ -22,6 +22,7 @@ Single modules:
 ``environment``     the agent's own variables, which its child programs do not inherit
 ``hints``           numbers in shared memory, which save calls between the processes of a host
 ``listening``       binds sockets; ``accepting`` takes their connections, within ``port_budgets``
+``taken_ports``     opens a default port once it is free
 ``sending``         detects a client that has stopped reading
 ``aws``             the region of AWS
 ``name_lookup``     resolves host names, each in a thread of its own

@@ -13,5 +13,6 @@ In the order of the data, from a question to its response:
 ``recursion``       interface to ``recursor``, which forwards names outside of our domains
 ``distances``       keeps the distances to other nodes up to date
 ``explainer``       reads the views for an explanation of an answer
+``lookups``         parses and resolves a name for ``rostra explain``
 ``role``            connects all of this
 """

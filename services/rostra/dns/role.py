@@ -18,6 +18,7 @@ from rostra.dns.distances import NodeDistances
 from rostra.dns.driver import Driver
 from rostra.dns.explainer import DatacenterReaders, Explainer, Readers
 from rostra.dns.first_lookups import FirstLookups
+from rostra.dns.lookups import Lookups
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
@@ -70,6 +71,7 @@ class DnsRole:
         self._driver = Driver(self._responder, ports)
         for_answers = self._readers = Readers(reader, datacenters)
         explainer = Explainer(self._responder, self._responder_for, for_answers, for_callers or for_answers)
+        self.lookups = Lookups(self._responder)
         self.servicer = DnsServicer(self._responder, explainer)
 
     @property

@@ -20,6 +20,7 @@ _log = logging.getLogger("rostra.gossip")
 
 FIRST_RETRY_S: Final = 1.0
 ONLY_ITSELF: Final = "only this member is there"
+REFUSED: Final = "Connection refused"
 FOUND_JOINS: Final = 16
 """Of the addresses that a look-up finds, so many are tried in one attempt: a tag may be on thousands of machines."""
 
@@ -65,6 +66,8 @@ class RetryJoin(Struct, frozen=True):
     attempts: int = 0
     may_stay_alone: bool = False
     """This member is the only expected server, so addresses that all lead to itself are no failure."""
+    awaits_others: bool = False
+    """The servers may start in any order, so a refused connection is no fault. Consensus reports the servers that stay missing."""
 
 
 async def join_once(
@@ -112,6 +115,8 @@ async def join_persistently(
         pause = pause_s * rng.uniform(0.75, 1.25)
         is_expected = retry.may_stay_alone and all(each.endswith(ONLY_ITSELF) for each in problems.split("; "))
         level = logging.DEBUG if is_expected else logging.WARNING  # it keeps trying, because a name may get more addresses
+        if retry.awaits_others and all(each.endswith((ONLY_ITSELF, REFUSED)) for each in problems.split("; ")):
+            level = logging.INFO
         _log.log(level, "join failed", extra={"pool": pool, "attempt": attempt, "retry_in_s": round(pause, 1), "error": problems})
         await sleep(pause)
         waited_s += pause_s

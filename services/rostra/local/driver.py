@@ -65,6 +65,7 @@ class LocalDriver:
         tag_file: TagFile | None = None,
         results: KeptResults | None = None,
         writes: LateWrites | None = None,
+        before_sync: Callable[[], Awaitable[None]] | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
         has_left: Callable[[], bool] = lambda: False,
     ) -> None:
@@ -82,6 +83,7 @@ class LocalDriver:
             tokens,
             check_update_interval_s=check_update_interval_s,
             population=population,
+            before_sync=before_sync,
             before_repair=before_repair,
             tag_file=tag_file,
             has_left=has_left,

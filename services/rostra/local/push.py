@@ -80,7 +80,8 @@ class _Holder(NamedTuple):
 
 class Push:
     """Syncs ``state`` to the catalog. ``synced`` is True after the first complete sync; entries that the catalog refuses do not count.
-    ``population`` returns the number of agents; 0: unknown. ``has_left`` returns whether the node has begun to leave."""
+    ``population`` returns the number of agents; 0: unknown. ``has_left`` returns whether the node has begun to leave.
+    ``before_sync`` is awaited once, before the first sync."""
 
     def __init__(
         self,
@@ -93,6 +94,7 @@ class Push:
         check_update_interval_s: float,
         population: Callable[[], int] = lambda: 0,
         tag_file: TagFile | None = None,
+        before_sync: Callable[[], Awaitable[None]] | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
         has_left: Callable[[], bool] = lambda: False,
     ) -> None:
@@ -110,6 +112,7 @@ class Push:
         self._failures = 0
         self._compare_at = 0.0
         self._population = population
+        self._before_sync = before_sync
         self._before_repair = before_repair
         self._has_left = has_left
         self._heard_at = -math.inf
@@ -221,6 +224,8 @@ class Push:
         """Runs until it is cancelled."""
         IS_BACKGROUND.set(True)
         IS_SYNC.set(True)
+        if self._before_sync is not None:
+            await self._before_sync()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_in_line(), name="local: anti-entropy")
             group.create_task(self._watch_node(), name="local: node")

@@ -79,6 +79,7 @@ class LocalRole:
         population: Callable[[], int] = lambda: 0,
         has_left: Callable[[], bool] = lambda: False,
         on_service_change: Callable[[], None] = lambda: None,
+        before_sync: Callable[[], Awaitable[None]] | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """``tokens`` are those of the agent. ``callers`` knows what the token of a request permits. None: access control is off.
@@ -104,6 +105,7 @@ class LocalRole:
             writes=self._writes,
             reader=reader,
             population=population,
+            before_sync=before_sync,
             before_repair=before_repair,
             has_left=has_left,
             writer=WatchedWriter(writer, callers, self.rights_changed) if callers is not None else writer,

@@ -27,6 +27,7 @@ BATCH: Final = 32
 """The number of views that load at a time. A lookup waits behind no more than these."""
 INTERVAL_S: Final = 1.0
 """A burst of registrations costs one pass over the service list in this time, instead of one for each."""
+FIRST_INTERVAL_S: Final = 0.1
 RETRY_S: Final = 600.0
 """How long a view stays out after the hub has released it for lack of memory. Otherwise it would be loaded again and again."""
 
@@ -49,6 +50,12 @@ class Preloader(Part):
         self._loaded_names: list[str] | None = None
         """The chosen services of the last round that was not interrupted."""
         self._is_over_limit = False
+        self._has_had_round = False
+
+    @property
+    def ready(self) -> bool:
+        """False until the first round has ended. A rolling restart that went on to the catalog before then would cause SERVFAIL."""
+        return self._has_had_round or not self._is_useful()
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"dns": {"preloaded_services": str(sum(each.loaded for each in self._pinned.values() if each.topic.name))}}
@@ -56,7 +63,7 @@ class Preloader(Part):
     async def run(self) -> None:
         IS_BACKGROUND.set(True)
         while True:
-            await asyncio.sleep(INTERVAL_S)
+            await asyncio.sleep(INTERVAL_S if self.ready else FIRST_INTERVAL_S)
             if not self._is_useful():
                 self._loaded_names = None
                 for topic in tuple(self._pinned):
@@ -64,6 +71,7 @@ class Preloader(Part):
             elif self._hub.is_connected and (rights := self._rights()) is not None:
                 with suppress(RostraError):  # the pins stay, and the next round continues
                     await self._update(rights)
+                self._has_had_round = True
 
     async def _update(self, rights: Rights) -> None:
         self._unpin_released(rights)

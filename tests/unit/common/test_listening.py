@@ -12,6 +12,7 @@ from rostra.common.listening import Ownership, bind_path, bind_port
 from rostra.common.rpc import doors
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
+from rostra.common.taken_ports import TakenPorts
 from rostra.errors import AddressTaken, Unavailable
 from tests.support.ports import free_port
 
@@ -46,10 +47,10 @@ async def test_a_grpc_port_that_nobody_asked_for_may_be_taken(tmp_path: Path) ->
         address = f"127.0.0.1:{other.getsockname()[1]}"
         with pytest.raises(AddressTaken, match=f"gRPC port: cannot listen on {address}: Address already in use"):
             await Door("gRPC port", [address], Handlers(), {}).start()
-        door = Door("gRPC port", [address, f"unix:{tmp_path}/a.sock"], Handlers(), {}, is_optional=True)
+        door = Door("gRPC port", [address, f"unix:{tmp_path}/a.sock"], Handlers(), {}, if_taken=TakenPorts())
         await door.start()
         assert (tmp_path / "a.sock").stat().st_mode & 0o777 == 0o600
-        second = Door("gRPC port", [f"unix:{tmp_path}/a.sock"], Handlers(), {}, is_optional=True)
+        second = Door("gRPC port", [f"unix:{tmp_path}/a.sock"], Handlers(), {}, if_taken=TakenPorts())
         with pytest.raises(AddressTaken):
             await second.start()
         await second.stop()
@@ -67,7 +68,7 @@ async def test_a_grpc_port_may_be_taken_in_the_last_moment(monkeypatch: pytest.M
         taken[0].listen()
 
     monkeypatch.setattr(doors, "_refuse_taken_port", look_too_early)
-    door = Door("gRPC port", [f"127.0.0.1:{port}"], Handlers(), {}, is_optional=True)
+    door = Door("gRPC port", [f"127.0.0.1:{port}"], Handlers(), {}, if_taken=TakenPorts())
     await door.start()
     await door.stop()
     taken[0].close()

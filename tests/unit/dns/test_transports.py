@@ -176,6 +176,17 @@ async def test_a_port_that_nobody_asked_for_may_be_taken_and_a_unix_socket_is_as
     assert not path.exists()
 
 
+async def test_a_taken_port_does_not_close_the_one_for_tls() -> None:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as holder:
+        holder.bind((HOST, 0))
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        settings = DnsSettings(addresses=(HOST,), port=holder.getsockname()[1], is_port_optional=True, tls=tls, tls_port=0)
+        role = DnsRole(small_catalog(), settings)
+        await role.start()
+        await role.stop()
+    assert (role.endpoints, len(role.tls_endpoints)) == ((), 1)
+
+
 async def test_several_addresses_have_the_same_port(start: Start) -> None:
     port = (await start(small_catalog())).port
     running = await start(small_catalog(), addresses=("127.0.0.2", "127.0.0.3"), port=port)

@@ -13,6 +13,7 @@ One HTML page for every path below ``ui_config.content_path``, and the files tha
 ``endpoints``    the endpoints
 ``parameters``   from a request to the messages that the servers take
 ``lists``        asks the servers and the dns role
+``dns``          whether this node's DNS really answers
 ``messages``     from the servers' answers to the fields of the JSON
 ``hidden``       what the rights of a token may hide
 ``situation``    the lists that also need the leader, gossip or other datacenters

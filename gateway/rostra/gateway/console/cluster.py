@@ -1,7 +1,8 @@
 """Says in plain words how the servers are: how many may fail, and why one is not well. Pure.
 
 Only the leader's autopilot knows that a server is well, and asking it needs ``operator:read``. Without its answer, the state is unknown:
-gossip can tell that a server is gone, but not that a living one has the log or could win an election.
+gossip can tell that a server is gone, but not that a living one has the log or could win an election. Without a leader, the
+servers' consensus tells who the voters are.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import Final
 
 from rostra.common.durations import format_duration
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
+from rostra.common.model.election import Election, Voter
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import DEV_JOIN_TAG, are_on_etcd, server_address
 from rostra.gateway.console.messages import Fields
@@ -23,6 +25,7 @@ _IN_GOSSIP: Final[Mapping[str, str]] = {
     "none": "gossip does not know it",
 }
 _EXPIRED: Final = "its certificate has ended"
+_NO_LEADER: Final = "No leader is known here, so nothing can be written."
 _NO_LEASE: Final = "its consensus is down or cannot reach etcd"
 
 
@@ -79,7 +82,7 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led
     on_etcd = are_on_etcd(servers)
     reasons, needed = _reasons(rows), _needed(len(present), on_etcd=on_etcd)
     if not is_led:
-        state, text = "critical", "No leader is known here, so nothing can be written."
+        state, text = "critical", _NO_LEADER
         if rows:
             text += f" Alive: {sum(server.status is MemberStatus.ALIVE for server in present)} of {_count(len(rows))}. Needed: {needed}."
     else:
@@ -100,6 +103,30 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led
         "commit_index": 0,
         "reasons": reasons,
         "servers": rows,
+    }
+
+
+def by_consensus(election: Election, expired: Container[str], in_gossip: Sequence[Member]) -> Fields:
+    """The cluster without a leader, as its servers see it. It has the fields of ``by_gossip``, and ``election``."""
+    members = {member.name: member for member in in_gossip}
+    rows = [_voter(voter, members.get(voter.name), is_expired=voter.name in expired) for voter in election.voters]
+    missing = [voter.name for voter in election.voters if voter.is_missing]
+    if election.has_cluster:
+        needed = _needed(len(rows), on_etcd=False)
+        text = f"{_NO_LEADER} Alive: {len(rows) - len(missing)} of {_count(len(rows))}. Needed: {needed}."
+    else:
+        needed, missing = election.expected, list(election.unjoined) if len(rows) < election.expected else []
+        found = f"{len(rows)} of {_count(needed)}" if needed else _count(len(rows))
+        text = f"The cluster has not started yet, so nothing can be written. Found {found}: {', '.join(row['name'] for row in rows)}."
+    return {
+        **by_gossip((), is_led=False, shows_servers=True),
+        "needed": needed,
+        "voters": len(rows),
+        "expected_voters": election.expected,
+        "text": f"{text} Missing: {', '.join(missing)}." if missing else text,
+        "reasons": _reasons(rows),
+        "servers": rows,
+        "election": {"has_cluster": election.has_cluster, "missing": missing},
     }
 
 
@@ -165,6 +192,12 @@ def _reason(server: AutopilotServer, behind: int, limits: AutopilotConfiguration
     if behind > limits.max_trailing_logs:
         return f"{behind:,} entries behind (limit {limits.max_trailing_logs:,})"
     return f"no answer to the leader for {format_duration(round(server.last_contact_ms / 1000, 1))}"
+
+
+def _voter(voter: Voter, in_gossip: Member | None, *, is_expired: bool) -> Fields:
+    row = _member(in_gossip or Member(voter.name, "", 0, {"port": "0"}, MemberStatus.FAILED, 0), is_expired=is_expired)
+    reason = _EXPIRED if is_expired else voter.problem
+    return {**row, "id": voter.id, "address": voter.address, "serf_status": row["serf_status"] if in_gossip else "none", "reason": reason}
 
 
 def _member(server: Member, *, is_expired: bool) -> Fields:

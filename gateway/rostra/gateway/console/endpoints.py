@@ -13,6 +13,7 @@ from rostra.gateway.api.base.rights import READ, SEE_KEYS, SEE_NODES, SEE_SERVIC
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
+from rostra.gateway.console.dns import DnsCheck
 from rostra.gateway.console.events import gzipped, plain
 from rostra.gateway.console.hidden import filter_headers, hidden_from, readable_by
 from rostra.gateway.console.lists import AT_ONCE, Lists
@@ -47,6 +48,7 @@ DESCRIPTIONS: Final = {
     "limit": "Maximum number of rows: at most 1000, by default 200. Search results: at most 100, by default 10.",
     "service": "Name of the service.",
     "node": "Name of the node.",
+    "name": "A DNS name, such as web.service.consul.",
     "id": "Service ID of an instance.",
     "since": "List only changes at or after this time, in milliseconds since 1970.",
     "until": "List only changes before this time, in milliseconds since 1970.",
@@ -65,9 +67,10 @@ class ConsoleEndpoints(Subject):
     def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
         super().__init__(context)
         backends = context.backends
-        self._lists = lists = Lists(backends.console, backends.dns, backends.processes, context.settings.datacenter)
+        self._lists = lists = Lists(backends.console, backends.dns, backends.dns_lookups, backends.processes, context.settings.datacenter)
         self._situation = situation = Situation(context, lists)
         self._status = Status(context, situation)
+        self._dns = DnsCheck(context)
         self._places = Places(context, nodes)
         self._watches = Watches()
         self._traffic = context.traffic
@@ -94,6 +97,8 @@ class ConsoleEndpoints(Subject):
             route("/v1/console/nodes", "Lists the nodes with their state.", show(lists.nodes), nodes, (*rows, "node")),
             route("/v1/console/instances", "Lists the instances of a service or a node, and whether each is in DNS.",
                   show(lists.instances), services, (*rows, "service", "node", "id"), needs_one_of=("service", "node")),
+            route("/v1/console/dns", "Shows what a DNS name stands for, and whether this node's DNS resolves it.", show(self._dns.dns),
+                  (*services, Right(Resource.QUERY, READ, hides=True)), ("dc", "name"), needs_one_of=("name",)),
             route("/v1/console/changes", "Lists what changed, the newest first.", show(lists.changes), (*nodes, SEE_KEYS),
                   ("dc", "since", "until", "last", "kind", "q", "service", "node", "before", "limit")),
             route("/v1/console/history", "Shows the state of a service or an instance over time.", show(lists.history), services,

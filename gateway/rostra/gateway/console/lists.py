@@ -16,13 +16,15 @@ from urllib.parse import quote
 from google.protobuf.message import Message
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.processes import NodeProcess, ProcessState
+from rostra.common.model.dns_lookups import DnsLookups
+from rostra.common.model.processes import NodeProcess
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.errors import BadRequest, NoPath, RostraError, Unsupported
 from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.console import parameters as read
+from rostra.gateway.console.dns import dns_service, why_closed
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields, answer_fields
 from rostra.gateway.http.answer import HttpError
@@ -37,13 +39,20 @@ EXPLAIN_S: Final = 1.0
 """How long a list of instances waits for what the dns role says about them."""
 MAX_EXPLAINED: Final = 50
 """Most services of one node whose instances are explained: each needs a view of the service."""
-DOWN: Final = "down"
 
 
 class Lists:
     """Each public method is a list. With a ``wait_index`` it waits until the list may have changed."""
 
-    def __init__(self, data: ConsoleClient, dns: DnsClient, processes: Callable[[], Sequence[NodeProcess]], datacenter: str) -> None:
+    def __init__(
+        self,
+        data: ConsoleClient,
+        dns: DnsClient,
+        lookups: DnsLookups | None,
+        processes: Callable[[], Sequence[NodeProcess]],
+        datacenter: str,
+    ) -> None:
+        self._lookups = lookups
         self._data = data
         self._dns = dns
         self._processes = processes
@@ -64,7 +73,10 @@ class Lists:
             raise HttpError(400, "Bad request: the parameter service or node is missing")
         wanted = console.ListInstancesRequest(window=read.window(request.parameters), service=service, node=node, id=instance)
         fields = await self._ask(request, lambda client: client.list_instances(wanted, options), service=service, node=node)
-        return {**fields, **await self._explain(request, service, fields["rows"])}
+        explained = await self._explain(request, service, fields["rows"])
+        if explained["dns_answered"] and not fields["known_leader"]:
+            explained |= await self._verify(explained["dns_name"], fields["rows"])
+        return {**fields, **explained, "dns_lookups": self._lookups is not None}
 
     async def changes(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         wanted = read.changes(request.parameters)
@@ -119,10 +131,11 @@ class Lists:
         about the service as a whole; nothing for a list of several.
 
         A gateway has a dns role of its own, which explains also while the process with the DNS port is down."""
-        state = _dns_service(self._processes())
-        if state == DOWN:
+        processes = self._processes()
+        state = dns_service(processes)
+        if reason := why_closed(processes):
             for row in rows:
-                row["dns"] = {"answered": False, "reason": DOWN, "detail": ""}
+                row["dns"] = {"answered": False, "reason": reason, "detail": ""}
             return {"dns_service": state, "dns_name": "", "dns_ttl_s": 0, "dns_answered": 0}
         wanted: dict[str, list[tuple[str, str]]] = defaultdict(list)
         for row in rows:
@@ -137,6 +150,15 @@ class Lists:
         whole = answers[0] if service and answers else dns_pb2.ExplainResponse()
         return {"dns_service": state, "dns_name": whole.name, "dns_ttl_s": whole.ttl_s, "dns_answered": whole.answered}
 
+    async def _verify(self, name: str, rows: Sequence[Fields]) -> Fields:
+        """Corrects the rows if DNS fails. Without a leader, the catalog may list instances from data that DNS does not trust."""
+        if self._lookups is None or not (result := await self._lookups.resolve(name)).is_failure:
+            return {}
+        for row in rows:
+            if row["dns"] is not None and row["dns"]["answered"]:
+                row["dns"] = {"answered": False, "reason": "failing", "detail": f"{result.code} ({result.reason})"}
+        return {"dns_answered": 0}
+
     async def _explanation(self, service: str, instances: Sequence[tuple[str, str]], datacenter: str) -> dns_pb2.ExplainResponse:
         """Empty if the dns role does not answer."""
         try:
@@ -144,14 +166,6 @@ class Lists:
                 return await self._dns.explain(service, instances, datacenter=datacenter)
         except (RostraError, TimeoutError):
             return dns_pb2.ExplainResponse()
-
-
-def _dns_service(processes: Sequence[NodeProcess]) -> str:
-    """Whether a process of this node answers DNS: ``running``, ``down`` or ``unknown``."""
-    states = [each.state for each in processes if "dns" in each.roles]
-    if any(state.is_up for state in states):
-        return "running"
-    return DOWN if states and ProcessState.UNKNOWN not in states else "unknown"
 
 
 async def _fields(request: Request, answer: Message, **names: str) -> Fields:

@@ -10,14 +10,16 @@ from typing import Final
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.autopilot import AutopilotState
+from rostra.common.model.election import Election
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import CLUSTER_TAG, is_server, may_belong_to, server_address
+from rostra.common.model.servers import CLUSTER_TAG, are_on_etcd, is_server, may_belong_to, server_address
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import NoPath, RostraError
 from rostra.gateway.api.base.remote_datacenters import no_path
+from rostra.gateway.api.base.rights import UNCHECKED
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console.certificates import certificates, expired_servers
-from rostra.gateway.console.cluster import by_autopilot, by_gossip, in_short, member_counts
+from rostra.gateway.console.cluster import by_autopilot, by_consensus, by_gossip, in_short, member_counts
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
@@ -89,6 +91,8 @@ class Situation(Subject):
         expired = expired_servers(servers, time.time())
         if found is not None:
             cluster = by_autopilot(found, expired, servers)
+        elif not (datacenter or is_led) and (may_see or request.rights is UNCHECKED) and (election := await self._election(servers)):
+            cluster = by_consensus(election, expired, servers)
         else:
             cluster = by_gossip(servers, expired, is_led=is_led, shows_servers=may_see)
         if is_link:
@@ -113,6 +117,11 @@ class Situation(Subject):
             raise no_path() from error
         except (RostraError, TimeoutError):
             return None
+
+    async def _election(self, servers: Sequence[Member]) -> Election | None:
+        """A caller whose token cannot be checked may see it too: no token can be checked after a restart without a quorum."""
+        ask = self._backends.election
+        return None if ask is None or are_on_etcd(servers) else await ask(servers)
 
     async def members(self, request: Request) -> Sequence[Member] | None:
         """The members of the datacenter; None if it is another one, or if gossip does not answer."""

@@ -86,6 +86,8 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_
     """``cluster`` is a result of the module ``cluster``. ``unreached`` says why this node reaches no server; empty: it reaches one."""
     state = State(cluster["state"])
     text = " ".join([cluster["text"], *(f"{_with_role(reason)}." for reason in cluster["reasons"])])
+    if "election" in cluster:
+        return Verdict(state, text, _to_elect(cluster))
     if state is State.CRITICAL and unreached:
         if cluster["members_known"] and not cluster["voters"]:
             advice = "Join the cluster: rostra join ADDRESS. If that fails, the agent log shows the cause: the address, or the gossip key."
@@ -104,8 +106,8 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_
             return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD)
         if sum(each["serf_status"] == MemberStatus.ALIVE.value for each in cluster["servers"]) >= cluster["needed"]:
             advice = (
-                "Enough servers are running. Check that they can reach each other's server port, and that none is missing here. Read "
-                "their logs. After rostra leave, a server returns only with rostra join or -rejoin."
+                "Start any server that is down: after a restart, gossip may not know all voters. Run rostra status on each server, and "
+                "check that they can reach each other's server port."
             )
             return Verdict(state, text, advice)
         return Verdict(state, text, "Start the servers that are down. If most are permanently lost, follow the recovery guide.")
@@ -122,6 +124,27 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_
             return forbidden("operator:read")
         return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD) if cluster["on_etcd"] else unanswered("the leader does not answer")
     return Verdict(state, text)
+
+
+def _to_elect(cluster: Fields) -> str:
+    """The advice for a result of ``by_consensus``."""
+    missing, absent = cluster["election"]["missing"], cluster["needed"] - cluster["voters"]
+    if not cluster["election"]["has_cluster"]:
+        if absent > 0:
+            return f"Start {absent} more server{'' if absent == 1 else 's'}. If all are running, check their -retry-join and gossip port."
+        if not cluster["needed"]:
+            return "For a new cluster, restart the servers with -bootstrap-expect and their number. Otherwise, check -retry-join."
+        return "Fix the problem listed for each server."
+    if cluster["voters"] - len(missing) < cluster["needed"]:
+        return (
+            f"Start {', '.join(missing)} with the existing data directory. If a missing server is running, check its server port and "
+            "certificate. If too many are permanently lost, follow the recovery guide."
+        )
+    advice = (
+        "Enough servers are running. Check that they can reach each other's server port, and read their logs. After rostra leave, a "
+        "server returns only with rostra join or -rejoin."
+    )
+    return f"{advice} Also start {', '.join(missing)}." if missing else advice
 
 
 def with_own_outage(servers: Verdict, processes: Sequence[NodeProcess]) -> Verdict:

@@ -26,6 +26,7 @@ from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.rates import Rates
 from rostra.common.rpc.who_may_call import SERVICES_OF, XDS_SERVICE, Listener
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
+from rostra.common.taken_ports import TakenPorts
 from rostra.gateway.api.base.upstreams import OwnTokens
 from rostra.gateway.grpc_port.alternatives import explain_missing
 from rostra.gateway.grpc_port.consensus_servicer import CONSENSUS_SERVICE, PublicConsensus
@@ -105,7 +106,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
         only_while(backends.is_in_service, {service: check for service, check in ready.items() if service in ("", *handlers.services)}),
         credentials,
         ownership=settings.unix_sockets,
-        is_optional=settings.is_port_optional,
+        if_taken=TakenPorts() if settings.is_port_optional else None,
         is_public=True,
         ports=ports,
         limits=PortLimits("grpc", settings.handshake_timeout_s, senders if has_strangers else None),

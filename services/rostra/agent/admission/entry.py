@@ -24,7 +24,7 @@ from rostra.agent.admission.newcomer import Newcomer, any_server
 from rostra.agent.admission.one_folder import has_catalogs_folder, only_writer, wait_for_files
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.addresses.machine import is_unspecified
-from rostra.agent.config.admission import PIPE_IS_FOR_BACKUP, is_pipe
+from rostra.agent.config.admission import why_no_cluster_file
 from rostra.agent.folder import DataFolder
 from rostra.agent.tls.authority import certify, fingerprint, public_part, read_public_key
 from rostra.agent.tls.connector import CertificateNames
@@ -239,9 +239,9 @@ def _secrets_to_begin_with(loaded: Loaded) -> tuple[Heritage, str, Saved]:
     try:
         return secrets_in_backup(loaded)
     except RostraError as error:
-        if not is_pipe(settings.admission.init_from):
+        if not (mistake := why_no_cluster_file(settings.admission.init_from)):
             raise
-        raise RostraError(f"{error} ({PIPE_IS_FOR_BACKUP})") from None
+        raise RostraError(f"{error} ({mistake})") from None
 
 
 async def _begin_cluster(

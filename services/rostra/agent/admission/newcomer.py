@@ -81,8 +81,17 @@ class Newcomer:
             self._end_if_hopeless(failure)
             if str(failure) != self._logged:
                 self._logged = str(failure)
-                log.warning("no server has admitted this node yet: trying again", extra={"reason": self._explained(self._logged)})
+                about = {"reason": self._explained(self._logged)}
+                log.warning("no server has admitted this node yet: trying again", extra=about | self._advice_to_bootstrap())
         return None
+
+    def _advice_to_bootstrap(self) -> dict[str, str]:
+        """Servers that all start from ``cluster.json`` without ``-bootstrap-expect`` would wait for each other forever."""
+        settings = self._settings
+        if settings.admission.cluster_file is None or settings.server.voters_expected or settings.etcd.is_on or self._has_met_founder:
+            return {}
+        count = len(self._invite.addresses) if len(self._invite.addresses) > 1 else "COUNT"
+        return {"advice": f"This server only joins an existing cluster. For a new one, restart the servers with -bootstrap-expect {count}"}
 
     def _explained(self, reason: str) -> str:
         """A server cannot tell a process with a wrong node key from another node with the same name."""

@@ -32,7 +32,7 @@ from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import BEGUN_ANEW, Heritage, epoch_of, issuer_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
-from rostra.common.model.servers import CLUSTER_TAG
+from rostra.common.model.servers import CLUSTER_TAG, EXPECT_TAG
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.telemetry import troubles
 from rostra.errors import PermissionDenied, RostraError, Unavailable
@@ -254,8 +254,19 @@ class Reporter:
                 self._report_refusal(error)
         if not self._identity.server and self._is_certificate_due():
             RENEWALS.labels("failed").inc()
-        if self._report_failures.note(error):
+        if self._is_founding(error):
+            self._report_failures.end()
+        elif self._report_failures.note(error):
             await self._judge_file()
+
+    def _is_founding(self, error: Exception) -> bool:
+        """Whether this is a new server that waits for the bootstrap, or for its own record."""
+        if self._epoch or not self._identity.server:
+            return False
+        if isinstance(error, PermissionDenied):
+            return not self._is_refused_for_long()
+        servers = [each.tags for each in self._view.living]
+        return any(EXPECT_TAG in tags for tags in servers) and not any(tags.get(CLUSTER_TAG) for tags in servers)
 
     def _report_refusal(self, refusal: PermissionDenied) -> None:
         if BEGUN_ANEW in str(refusal):

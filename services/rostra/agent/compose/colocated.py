@@ -8,6 +8,7 @@ from msgspec import Struct, field
 
 from rostra.agent.context import Service
 from rostra.agent.control import Control
+from rostra.common.model.dns_lookups import DnsLookups
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness
 
@@ -30,6 +31,7 @@ class Colocated(Struct, frozen=True, kw_only=True):
     catalog: Service[CatalogRole] | None = None
     local: Service[LocalRole] | None = None
     replica: Replica | None = None
+    dns: DnsLookups | None = None
     handlers: Handlers = field(default_factory=Handlers)
     """The gRPC methods of them all."""
     readiness: Readiness = {}

@@ -17,7 +17,7 @@ from rostra.agent.compose.colocated import Colocated
 from rostra.agent.context import Component, ProcessContext, combine, readiness_of
 from rostra.agent.control import Control
 from rostra.agent.doors.doors import build_doors
-from rostra.agent.process import Door
+from rostra.agent.process import Door, Role
 
 LATE: Final = {
     "": ("re2",),
@@ -55,6 +55,7 @@ def compose(process: ProcessContext) -> Composition:
             catalog=catalog,
             local=local,
             replica=replica,
+            dns=dns.role.lookups if dns else None,
             handlers=backends.handlers,
             readiness=readiness,
         )
@@ -66,7 +67,9 @@ def compose(process: ProcessContext) -> Composition:
     services = combine(backends, gateway, watches)
     process.wiring.handlers.merge(services.handlers)
     roles = [each.role for each in (gossip, consensus, catalog, local, dns, gateway) if each and runs(each.role.name)]
-    node.node.own.attach([*roles, views.own_first] if views and views.own_first else roles, services.parts)
+    helpers: list[Role] = [each for each in (views.own_first if views else None, dns.preloader if dns else None) if each]
+    node.node.own.attach([*roles, *helpers], services.parts)
+    node.node.own.dns = dns.role.lookups if dns and runs("dns") else None
     if consensus or catalog:  # an import blocks the event loop, and Raft must not wait for one
         load_early(process.settings.roles.run)
     public = gateway.doors if gateway else ()

@@ -36,7 +36,7 @@ from rostra.views.limited_reader import LimitedReader
 from rostra.views.preloader import Preloader
 
 
-def build(process: ProcessContext, members: GossipClient, views: Views) -> Service[DnsRole]:
+def build(process: ProcessContext, members: GossipClient, views: Views) -> Dns:
     hub, token, has_acl = views.hub, process.dns_token, process.tokens is not None
     settings = _settings(process)
     role = DnsRole(
@@ -57,7 +57,11 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Servi
     has_workers = settings.workers > 1 and any(not address.startswith(UNIX) for address in settings.addresses)
     workers = _build_workers(process) if has_workers else None
     preloader = _build_preloader(process, hub) if _preloads(process) else None
-    return Service(role=role, parts=tuple(filter(None, (role, workers, preloader))), handlers=handlers)
+    return Dns(role=role, parts=tuple(filter(None, (role, workers, preloader))), handlers=handlers, preloader=preloader)
+
+
+class Dns(Service[DnsRole], frozen=True, kw_only=True):
+    preloader: Preloader | None
 
 
 def _preloads(process: ProcessContext) -> bool:

@@ -19,11 +19,13 @@ from rostra.agent.compose.colocated import Colocated
 from rostra.agent.compose.gateway_settings import gateway_settings, grpc_settings, http_limits
 from rostra.agent.compose.views import Views
 from rostra.agent.context import ProcessContext, Service
+from rostra.agent.node.dns_lookups import NodeLookups
 from rostra.agent.node.node import NodeServicer
 from rostra.agent.node.server_roles import ServerRoles
 from rostra.agent.process import Door
 from rostra.agent.tls.contexts import server_context
 from rostra.agent.tls.credentials import door_credentials
+from rostra.agent.upstream.elections import Elections
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.first_use import made_at_first_use
@@ -114,6 +116,7 @@ def build_http(
         events=EventClient(local),
         gossip=GossipClient(wiring.held("gossip")),
         dns=DnsClient(wiring.in_process),
+        dns_lookups=NodeLookups(control.node, colocated.dns) if colocated.dns else None,
         raft=raft,
         leader_version=lambda: raft.known_leader() or hub.read_hint(),
         read_hint=hub.read_hint,
@@ -130,6 +133,7 @@ def build_http(
         snapshots=_late_client("snapshot", "SnapshotClient", servers),
         acl=AccessClient(servers) if process.tokens is not None else None,
         server_roles=partial(ServerRoles(identity, control.node.listed).fetch, wiring.connector),
+        election=Elections(process).survey,
         processes=control.node.processes,
         other_metrics=control.node.metrics,
         authorities=AuthorityFiles(AdmissionFolder(settings.server.data_dir)).read if settings.keeps_certificates else None,

@@ -120,7 +120,7 @@ def _pins_cluster(settings: Settings, identity: Identity) -> bool:
 def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfig:
     gossip, join = settings.gossip, settings.join
     networks = within(gossip.lan_allowed_cidrs)
-    is_enough = identity.server and settings.server.voters_expected == 1
+    voters = settings.server.voters_expected if identity.server else 0
     return PoolConfig(
         pool="lan",
         name=identity.name,
@@ -136,10 +136,10 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         admit=every(same_datacenter(identity.datacenter), from_networks(networks)),
         networks=networks,
         start_join=join.start_join,
-        retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max, may_stay_alone=is_enough),
+        retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max, voters),
         storage=_storage("lan", settings, data),
         rejoins_after_leave=join.rejoin_after_leave,
-        place=Place(identity.datacenter, identity.server, is_enough=is_enough, is_pinned=_pins_cluster(settings, identity)),
+        place=Place(identity.datacenter, identity.server, is_enough=voters == 1, is_pinned=_pins_cluster(settings, identity)),
     )
 
 
@@ -185,8 +185,10 @@ def _timing(profile: Timing, keys: GossipTiming, reconnect_timeout_s: float) -> 
     return replace(profile, **asdict(keys), reconnect_timeout_s=reconnect_timeout_s)
 
 
-def _retry(addresses: Sequence[str], interval_s: float, attempts: int, *, may_stay_alone: bool = False) -> RetryJoin | None:
-    return RetryJoin(addresses, interval_s if interval_s > 0 else FIRST_RETRY_S, attempts, may_stay_alone) if addresses else None
+def _retry(addresses: Sequence[str], interval_s: float, attempts: int, voters: int = 0) -> RetryJoin | None:
+    """``voters`` is the number of servers with which this member would start a cluster."""
+    interval_s = interval_s if interval_s > 0 else FIRST_RETRY_S
+    return RetryJoin(addresses, interval_s, attempts, may_stay_alone=voters == 1, awaits_others=voters > 1) if addresses else None
 
 
 def _storage(pool: str, settings: Settings, data: Path | None) -> PoolStorage | None:

@@ -36,6 +36,7 @@ from rostra.views.reader import Reader
 if TYPE_CHECKING:
     from rostra.gateway.role import GatewayRole
     from rostra.local.sources.feed import Source
+    from rostra.views.hub import Hub
 
 
 def build(process: ProcessContext, members: GossipClient, views: Views, control: Control) -> Service[LocalRole]:
@@ -58,6 +59,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         population=hub.population,
         has_left=lambda: control.is_leaving,
         on_service_change=count_change,
+        before_sync=partial(_wait_until_writable, process, hub) if process.identity.server else None,
         before_repair=None
         if process.wiring.is_here("gossip")
         else partial(wait_while_replaced, process.wiring.channel("gossip"), control.node.own.describe(), lambda: hub.is_away),
@@ -77,6 +79,12 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
     handlers.add(add_AgentServiceServicer_to_server, role.servicer)
     handlers.add(add_EventServiceServicer_to_server, role.event_servicer)
     return Service(role=role, parts=(hint, role), handlers=handlers, measures={"unsynced": role.lag}, hint=hint)
+
+
+async def _wait_until_writable(process: ProcessContext, hub: Hub) -> None:
+    from rostra.agent.first_start import wait_until_writable  # only servers need it
+
+    await wait_until_writable(process, hub)
 
 
 def build_watches(

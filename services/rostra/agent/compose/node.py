@@ -19,7 +19,7 @@ from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
 from rostra.agent.process import Role
-from rostra.agent.vitals import Measure
+from rostra.agent.vitals import Measure, Vitals
 from rostra.agent.workers import WORKER_VARIABLE
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
@@ -190,6 +190,17 @@ def build_checks(
 
         parts.append(NoRunner(node.listed, is_replica=process.is_nodeless))
     return Component(parts=tuple(parts), measures=measures)
+
+
+def build_vitals(process: ProcessContext, measures: Mapping[str, Measure]) -> list[Role]:
+    """Builds the parts that report lasting delays."""
+    settings = process.settings
+    if not process.identity.server or settings.dev or settings.etcd.is_on or settings.server.voters_expected == 1:
+        return [Vitals(measures)]
+    from rostra.agent.first_start import BootstrapWait
+
+    wait = BootstrapWait(process)
+    return [wait, Vitals(wait.excusing(measures))]
 
 
 def _build_referral(process: ProcessContext, node: Node) -> Role:

@@ -156,7 +156,10 @@ def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, 
         invite = read_invitation(text)
     except (OSError, RostraError) as error:
         if papers is None:
-            diagnostics.problem(merged.origin(path), f"{error.filename}: {error.strerror}" if isinstance(error, OSError) else str(error))
+            problem = f"{error.filename}: {error.strerror}" if isinstance(error, OSError) else str(error)
+            if isinstance(error, IsADirectoryError) and os.path.isfile(file := os.path.join(text, "invite")):
+                problem += f": use -invite-file {file}"
+            diagnostics.problem(merged.origin(path), problem)
         return None
     if papers is None and invite.for_servers and merged.values["servers"]:
         diagnostics.problem(merged.origin(path), "this invitation is for servers: rostra invite -edge creates one for replicas")
@@ -179,8 +182,8 @@ def _cluster_file(merged: Merged, papers: Papers | None, folder: AdmissionFolder
     try:
         if (data := _unless_backup(path)) is None:
             merged.derive("init", True, merged.origins["init_from"])
-            if is_pipe(path) and merged.values["bootstrap_expect"]:
-                diagnostics.problem(origin, f"{path}: {PIPE_IS_FOR_BACKUP}. With a backup, leave bootstrap_expect out")
+            if (mistake := why_no_cluster_file(path)) and merged.values["bootstrap_expect"]:
+                diagnostics.problem(origin, f"{path}: {mistake}. With a backup, leave bootstrap_expect out")
                 merged.derive("bootstrap_expect", 0, ORIGIN)  # one message is enough
             return None
         file = read_cluster_file(data)
@@ -206,6 +209,13 @@ def _is_of_other_cluster(papers: Papers, invite: Invite, authorities: Sequence[b
     if any(_plain(path, getattr(invite, path)) != _plain(path, getattr(papers, path)) for path in ("datacenter", "domain")):
         return True
     return all(0 < len(each) <= MAX_FORMER for each in (authorities, papers.authorities))
+
+
+def why_no_cluster_file(path: str) -> str:
+    """Returns the cure for a path that is taken for a backup, although it may be meant as ``cluster.json``; otherwise an empty string."""
+    if os.path.isfile(file := os.path.join(path, "cluster.json")):
+        return f"a directory stands for the backups in it. To start from the secrets of rostra init, use -init-from {file}"
+    return PIPE_IS_FOR_BACKUP if is_pipe(path) else ""
 
 
 def is_pipe(path: str) -> bool:

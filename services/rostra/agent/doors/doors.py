@@ -29,6 +29,7 @@ from rostra.common.rpc.health import Readiness
 from rostra.common.rpc.hold_time import call_limit_s
 from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.who_may_call import SERVICES_OF, Listener, Peer
+from rostra.common.taken_ports import TakenPorts
 
 if TYPE_CHECKING:
     from rostra.agent.doors.rights import DoorRights
@@ -129,7 +130,7 @@ def _tcp_doors(
             guard(_for_agents(process, handlers)) if guard else _for_agents(process, handlers),
             readiness,
             door_credentials(own),
-            is_optional=has_dev_port,
+            if_taken=TakenPorts() if has_dev_port else None,
             ports=process.ports("dns"),  # a second DNS process shares this port too
             limits=limits("grpc_addr" if address == roles.grpc_addr else "dev"),
             keepalive_s=ROLE_KEEPALIVE_S if consensus else KEEPALIVE_S,

@@ -118,7 +118,8 @@ class MissingFlags(Part):
             )
             if self._process.settings.server.voters_expected:
                 advice = "Check that gossip is running, and see the last line that begins with 'bootstrap is waiting'"
-            log.warning("waiting for a cluster", extra={"advice": advice})
+            level = logging.INFO if self._process.settings.server.voters_expected > 1 else logging.WARNING  # the others may start later
+            log.log(level, "waiting for a cluster", extra={"advice": advice})
 
 
 def _running(processes: Sequence[NodeProcess]) -> Mapping[str, NodeProcess]:

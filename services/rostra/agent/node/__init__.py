@@ -11,5 +11,6 @@
 ``server_roles`` the roles of a server, for other nodes
 ``metrics``   metrics in messages
 ``metrics_port`` the port for Prometheus, which several processes can share
+``dns_lookups`` resolves a name in the process that has the DNS port
 ``waiting_port`` the health probes of a process that waits for admission or gossip
 """

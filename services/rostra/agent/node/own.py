@@ -17,13 +17,14 @@ from rostra.agent.process import Role
 from rostra.common.hints import Publishers
 from rostra.common.listening import UNIX
 from rostra.common.model.addresses import host_port
+from rostra.common.model.dns_lookups import DnsLookups
 from rostra.common.model.processes import ProcessState
 from rostra.common.rpc.time_slices import take_turn
 from rostra.common.telemetry import troubles
 from rostra.common.telemetry.logs import LEVELS, tapped
 from rostra.errors import BadRequest, RostraError, Unsupported
 from rostra.v1.agent_pb2 import ReloadResponse, StatGroup, StreamLogsRequest, StreamLogsResponse
-from rostra.v1.processes_pb2 import NodeProcess, OrderOutcome, ProcessDisk, ProcessOrder
+from rostra.v1.processes_pb2 import DnsOutcome, NodeProcess, OrderOutcome, ProcessDisk, ProcessOrder
 from rostra.version import VERSION
 
 if TYPE_CHECKING:
@@ -67,6 +68,8 @@ class OwnProcess:
         self.gossip_heard_at_s = 0.0
         """The Unix time of the last message on the link."""
         self.disk: ProcessDisk | None = None
+        self.dns: DnsLookups | None = None
+        """Set in a process with the dns role."""
         self.parts: Sequence[Role] = ()
         self._services: Sequence[Role] = ()
         self._address = _own_address(settings, door)
@@ -160,6 +163,11 @@ class OwnProcess:
             case "metrics":
                 await take_turn("metrics of the process")
                 return own_metrics()
+            case "dns_name":
+                if self.dns is not None:
+                    await self.started.wait()
+                    result = await self.dns.resolve(order.dns_name)
+                    return OrderOutcome(dns=DnsOutcome(code=result.code, answered=result.answered, reason=result.reason))
             case "leaving_ms":
                 self._stay_s = order.leaving_ms / 1000
             case "stop":

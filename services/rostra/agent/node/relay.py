@@ -72,6 +72,7 @@ PROBE_S: Final = 2.0
 ANSWER_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "logs": None}
 """The time that the processes have for an order. For other orders it is ``SHORT_S``."""
 SHORT_S: Final = 2.0
+TOO_LATE: Final = "it did not answer in time"
 DOUBLED_S: Final = 3.0
 """A refused process that has not asked again for this long has gone, or was admitted."""
 MAX_UNSENT: Final = 256
@@ -481,7 +482,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
 def _give_up(order: _Order) -> None:
     for process_id in tuple(order.open):
-        order.take(process_id, OrderOutcome(error="it did not answer in time"))
+        order.take(process_id, OrderOutcome(error=TOO_LATE))
 
 
 def _read(file: Path) -> _Stored:

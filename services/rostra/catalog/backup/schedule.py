@@ -180,7 +180,8 @@ class BackupSchedule:
                 await self._save(stored if self._saved is None else files)
         except Exception as error:  # also those of botocore
             metrics.BACKUP_FAILURES.inc()
-            level = logging.WARNING if isinstance(error, NoLeader) else logging.ERROR
+            is_new = self._saved is None and not len(self._parts.driver.state.store.nodes)  # the first election has yet to end
+            level = (logging.INFO if is_new else logging.WARNING) if isinstance(error, NoLeader) else logging.ERROR
             log.log(level, "scheduled backup failed, and is tried again", extra={"to": self._to, "error": str(error) or repr(error)})
             self._show(self.report._replace(is_failing=True))
         else:

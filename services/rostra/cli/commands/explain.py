@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from rostra.cli.console_data import Row, answers, clock, duration, first_line, limits
+from rostra.cli.dns_names import FAILING, TAG, Lookup, as_resolved, explain_other, look_up, with_tag
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain, print_json, print_table, print_text
@@ -31,6 +32,9 @@ REASONS: Final = {
     "name": "no DNS question can name the service",
     "hidden": "the agent's token for DNS may not read it, or the agent has yet to hear of it",
     "down": "the dns service of the agent's node is down; see rostra status",
+    "port": "another process uses the agent's DNS port; see rostra status",
+    FAILING: "the result of a DNS query is {detail}",
+    TAG: 'it lacks the tag "{detail}"',
     UNKNOWN: "the agent's DNS did not tell",
     "host_name": "its address is a host name, so only SRV answers always have it",
     "address_type": "it has no {detail} record, and others have one",
@@ -49,11 +53,14 @@ def run(arguments: Sequence[str]) -> int:
         line of its output. The queried agent explains its own responses, and lists what it could not register.
 
             rostra explain web
+            rostra explain v2.web.service.dc2.consul
 
-        The exit code is 0 if DNS has at least one instance, and 2 if it has none. Only instances that the token may read count, and
-        a line on standard error says if it may hide some. To see why a token may not do something, use rostra acl explain.
+        It takes the name of a service, or any DNS name in the agent's domains, and tests it with a query.
+
+        The exit code is 0 if DNS has at least one instance, and 2 if it has none or fails. Only instances that the token may read
+        count, and a line on standard error says if it may hide some. To see why a token may not do something, use rostra acl explain.
         """,
-        arguments="SERVICE",
+        arguments="SERVICE|DNS_NAME",
         arguments_max=1,
     )
     add_http_flags(parser)
@@ -66,15 +73,63 @@ def run(arguments: Sequence[str]) -> int:
     return _explain(Api(options), options.arguments[0], options)
 
 
-def _explain(api: Api, service: str, options: Namespace) -> int:
-    parts = _explained(api, service)
-    first = parts[0]
+class _Service(NamedTuple):
+    """What the agent knows of a service. ``first`` is the first part of its list."""
+
+    name: str
+    first: Mapping[str, Any]
+    rows: list[Row]
+    refused: Sequence[Mapping[str, str]]
+
+    @property
+    def exists(self) -> bool:
+        return bool(self.rows or self.refused)
+
+
+def _explain(api: Api, name: str, options: Namespace) -> int:
+    """A service with exactly this name comes first, even if the name looks like a DNS name."""
+    service = _service(api, name, options.datacenter)
+    can_look_up = service.first.get("dns_lookups", False)
+    if service.exists and can_look_up and any(map(_is_answered, service.rows)):
+        service = service._replace(rows=as_resolved(service.rows, look_up(api, service.first["dns_name"])))
+    if service.exists or "." not in name or not can_look_up or (found := look_up(api, name)) is None:
+        return _show(api, service, options)
+    if options.datacenter and found["subject"] and found["datacenter"].lower() != options.datacenter.lower():
+        raise BadRequest(f'rostra explain: "{name}" is a name in datacenter {found["datacenter"]}; omit -datacenter', field="datacenter")
+    if found["kind"] == "service":
+        return _show(api, _named(api, name, found), options, found["datacenter"])
+    if found["kind"] == "outside":
+        complain(f"The agent's DNS has only names that end in {' or '.join(f'.{each}' for each in found['domains'])}.")
+    if found["kind"] in ("outside", "invalid"):
+        return _show(api, service, options)
+    return explain_other(name, found, as_json=options.format == "json")
+
+
+def _service(api: Api, name: str, datacenter: str) -> _Service:
+    """``datacenter`` is empty for the agent's own."""
+    parts = _explained(api, {"service": name, **({"dc": datacenter} if datacenter else {})})
     rows = list({(row["node"], row["id"]): row for part in parts for row in part["rows"]}.values())
+    return _Service(name, parts[0], rows, [] if datacenter else refused_entries(api, name))
+
+
+def _named(api: Api, name: str, found: Lookup) -> _Service:
+    """Returns the service that a DNS name selects. What DNS takes for a tag may be a part of a service name with dots."""
+    datacenter = found["datacenter"] if found["is_remote"] else ""
+    service = _service(api, found["subject"], datacenter)
+    if not service.exists and found["tag"] and (dotted := _service(api, f"{found['tag']}.{found['subject']}", datacenter)).exists:
+        return dotted
+    if found["port"]:
+        complain(f'Responses have only those of these instances that have a port named "{found["port"]}".')
+    first = {**service.first, "dns_name": name.removesuffix(".").lower()}
+    return service._replace(first=first, rows=as_resolved(with_tag(service.rows, found["tag"]), found))
+
+
+def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -> int:
+    service, first, rows, refused = found
     for text in (limited := limits(first)):
         complain(text)
-    refused = [] if options.datacenter else refused_entries(api, service)
-    if not rows and not refused:
-        raise NotFound(f'No instance of "{service}" is visible' if limited else _unknown(api, service))
+    if not found.exists:
+        raise NotFound(f'No instance of "{service}" is visible' if limited else _unknown(api, service, datacenter))
     if first.get("dns_service") == UNKNOWN:
         complain("It is unknown whether the dns service of the agent's node runs. This is what it would return.")
     rows.sort(key=lambda row: (_is_answered(row), not _reason(row)))
@@ -97,22 +152,24 @@ def _explain(api: Api, service: str, options: Namespace) -> int:
     return exits.OK if answered else exits.NO_MATCH
 
 
-def _explained(api: Api, service: str) -> Sequence[Mapping[str, Any]]:
+def _explained(api: Api, query: Mapping[str, str]) -> Sequence[Mapping[str, Any]]:
     """Returns the instances with what DNS says about them. For thousands of instances, the first explanation takes the agent longer than
     it waits for it."""
     for _ in range(TRIES):
-        parts = list(answers(api, "instances", {"service": service}, "explaining the service", continued_by="after"))
+        parts = list(answers(api, "instances", query, "explaining the service", continued_by="after"))
         if all(not part["rows"] or any(row["dns"] for row in part["rows"]) for part in parts):
             return parts
         time.sleep(PAUSE_S)
     raise Unavailable("Error explaining the service: the agent does not know yet what DNS answers; try again")
 
 
-def _unknown(api: Api, service: str) -> str:
+def _unknown(api: Api, service: str, datacenter: str) -> str:
     """Says that there is no such service, and which ones have a similar name."""
     import difflib  # only a mistake pays for it
 
-    known = {name.lower(): name for name in api.get("/v1/catalog/services", "listing services", dict)}
+    known = {
+        name.lower(): name for name in api.get("/v1/catalog/services", "listing services", dict, {"dc": datacenter} if datacenter else {})
+    }
     containing = (name for name in known if service.lower() in name)
     near = list(dict.fromkeys([*difflib.get_close_matches(service.lower(), known), *containing]))[:SIMILAR]
     hint = f"similar: {', '.join(known[name] for name in near)}" if near else "rostra catalog services lists them"

@@ -10,6 +10,8 @@
 ``coordinates``    a network coordinate; ``nearness`` orders nodes by distance
 ``events``         a user event, and its encoding in a Serf user event
 ``servers``        the tags and the service by which servers are found
+``dns_lookups``    what a DNS name stands for, and whether it resolves
+``election``       the voters, while there is no leader
 ``autopilot``      the configuration and the health of the servers
 ``catalog``        nodes, services and checks, and the commands that change them
 ``conditions``     tags, metadata and health, by which a read selects records

@@ -10,9 +10,9 @@ import asyncio
 import contextlib
 import logging
 import socket
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import cached_property, partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import grpc
 from grpc import aio
@@ -31,7 +31,6 @@ from rostra.common.rpc.intake_turns import Senders
 from rostra.common.rpc.reflection import reflection_handlers
 from rostra.common.rpc.status import end_call
 from rostra.common.rpc.targets import only_its_family, to_grpc
-from rostra.common.taken_ports import TakenPorts
 from rostra.connecting.keepalive import ANSWER_S, QUIET_S
 from rostra.connecting.stopping import draining
 from rostra.errors import AddressTaken, RostraError
@@ -76,6 +75,14 @@ class PortLimits(Struct, frozen=True):
     """None if every caller that completes the handshake is trusted."""
 
 
+class LateOpener(Protocol):
+    """``rostra.common.taken_ports.TakenPorts``."""
+
+    def open_when_free(self, error: AddressTaken, open_port: Callable[[], Awaitable[None]]) -> None: ...
+
+    async def close(self) -> None: ...
+
+
 class Door:
     """A gRPC server. ``name`` is for operators, for example "gRPC port" or "role API"."""
 
@@ -88,7 +95,7 @@ class Door:
         credentials: grpc.ServerCredentials | None = None,
         *,
         ownership: Ownership = OF_OWNER,
-        is_optional: bool = False,
+        if_taken: LateOpener | None = None,
         is_public: bool = False,
         ports: Ports = OWN_PORTS,
         limits: PortLimits | None = None,
@@ -98,7 +105,7 @@ class Door:
         marked: Callable[[], Handlers] | None = None,
     ) -> None:
         """With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``. With
-        ``is_optional``, a TCP address that another process uses opens once it is free.
+        ``if_taken``, a TCP address that another process uses opens once it is free.
         ``is_public``: it is the gRPC port of the gateway. gRPC cannot take a socket of another process, so
         it shares ``ports`` by ``SO_REUSEPORT``. With ``recipient``, calls that are meant for another process are refused.
         ``explain_missing`` returns the error message for a path without a method.
@@ -106,8 +113,7 @@ class Door:
         self._marked = marked
         self.name = name
         self._ownership = ownership
-        self._is_optional = is_optional
-        self._taken = TakenPorts()
+        self._if_taken = if_taken
         self._is_public = is_public
         self._ports = ports
         self._calls = 0
@@ -134,9 +140,9 @@ class Door:
                 with self._ports.beside_others(f"{self.name} {address}") as is_shared:
                     self._listen(server, address, is_shared=is_shared)
             except AddressTaken as error:
-                if not self._is_optional or address.startswith("unix:"):
+                if self._if_taken is None or address.startswith("unix:"):
                     raise
-                self._taken.open_when_free(error, partial(self._open_late, address))
+                self._if_taken.open_when_free(error, partial(self._open_late, address))
             else:
                 self._open.append(address)
         await server.start()
@@ -148,7 +154,8 @@ class Door:
     async def stop(self) -> None:
         """Accepts no new calls, and closes. Single calls that have begun get ``FINISH_S`` to end, streams ``STOP_GRACE_S``. If the caller
         is cancelled, the door closes immediately."""
-        await self._taken.close()
+        if self._if_taken is not None:
+            await self._if_taken.close()
         if not self._servers:
             return
         try:

@@ -168,6 +168,11 @@ class Bootstrapper:
         self._servers = servers
         self._waiting = WaitLog(logging.INFO)
 
+    @property
+    def waits_for(self) -> str:
+        """The last reason in the log."""
+        return self._waiting.text
+
     async def run(self) -> None:
         """Runs until this server belongs to a cluster."""
         while not self._consensus.core.cluster_id:

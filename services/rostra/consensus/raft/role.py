@@ -30,6 +30,7 @@ from rostra.consensus.raft.membership import RaftMembership
 from rostra.consensus.raft.servers import MemberWatch, Servers
 from rostra.consensus.raft.servicer import RaftServicer
 from rostra.consensus.raft.waiting import WaitLog, why_no_leader
+from rostra.consensus.service.convert import configuration_to_proto
 from rostra.consensus.service.fitness import Fitness
 from rostra.consensus.service.metrics import RAFT, Replication
 from rostra.consensus.service.proposals import CheckCommand, accept_any
@@ -41,10 +42,13 @@ from rostra.consensus.storage.recovery import FILE, recover_from_file
 from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots, SnapshotStore
 from rostra.consensus.storage.storage import MemoryStore, StorageDamaged, Store
 from rostra.errors import Conflict
+from rostra.v1.consensus_pb2 import Election
+from rostra.v1.raft_pb2 import SUFFRAGE_VOTER
 
 log = logging.getLogger("rostra.consensus")
 
 CONTACT_S: Final = 0.5
+MAX_UINT32: Final = 2**32 - 1
 DUPLICATE_ID_LIMIT_S: Final = 10.0
 """Another server may have this node's ID for this long: gossip may still show this node under its previous name."""
 
@@ -142,6 +146,7 @@ class ConsensusRole:
         membership = RaftMembership(self.consensus, self._peers)
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
         self.servicer.process_id = hint.process_id if hint else ""
+        self.servicer.election = self._election
         self.raft_servicer = RaftServicer(self.consensus, identity, promises, settings.check_command)
 
     def build_fitness(self, gossip: GossipClient) -> Fitness:
@@ -243,6 +248,20 @@ class ConsensusRole:
                 since = clock()
             elif clock() - since > 2 * (timing.heartbeat_timeout_s + timing.election_timeout_s):
                 waiting.report(f"no cluster leader: {why_no_leader(core.configuration, core.id, self._servers.node_ids())}")
+
+    def _election(self) -> Election | None:
+        """What ``rostra status`` needs to explain a missing leader."""
+        if self.ready:
+            return None
+        core, others = self.consensus.core, self._servers.others()
+        return Election(
+            voters=[each for each in configuration_to_proto(core.configuration).members if each.suffrage == SUFFRAGE_VOTER],
+            last_log_term=core.log.last_term,
+            last_log_index=core.log.last_index,
+            bootstrap="" if core.cluster_id else self._bootstrapper.waits_for,
+            expected_servers=min(max([self._settings.expect, *(each.expect for each in others)]), MAX_UINT32),
+            found_servers=1 + len(others),
+        )
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"raft": self.consensus.stats()}

@@ -20,13 +20,13 @@ class WaitLog:
 
     def __init__(self, level: int) -> None:
         self._level = level
-        self._text = ""
+        self.text = ""
         self._repeat_at = 0.0
 
     def report(self, text: str) -> None:
         now = asyncio.get_running_loop().time()
-        if text != self._text or now >= self._repeat_at:
-            self._text, self._repeat_at = text, now + REPEAT_S
+        if text != self.text or now >= self._repeat_at:
+            self.text, self._repeat_at = text, now + REPEAT_S
             log.log(self._level, "%s", text)
 
 

@@ -38,7 +38,7 @@ _MESSAGES: dict[type[events.Event], tuple[int, str]] = {
 def log_event(log: logging.Logger, event: events.Event, configuration: Configuration) -> None:
     """Writes one line: a constant message, with the event's data as fields."""
     level, message = _MESSAGES[type(event)]
-    if isinstance(event, events.HeartbeatTimedOut) and len(configuration.voters) == 1:  # a sole voter does this at every start
+    if isinstance(event, events.HeartbeatTimedOut) and event.last_leader is None:  # every cluster does this at its start
         level = logging.INFO
     if not log.isEnabledFor(level):
         return

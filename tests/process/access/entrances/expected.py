@@ -61,6 +61,7 @@ FILTERED: Final = frozenset({
     "ConsoleService/ListLocks", "ConsoleService/Find", "AgentService/ListLocalServices", "AgentService/ListLocalChecks",
     "EventService/WatchEvents", "DnsService/Explain", "GossipService/ListMembers", "GossipService/ListCoordinates",
     "AggregatedDiscoveryService/StreamAggregatedResources", "GET /v1/agent/refused", "AgentService/ListRefusedEntries",
+    "GET /v1/console/dns",
 })  # fmt: skip
 """These may be answered, without what the caller may not see."""
 

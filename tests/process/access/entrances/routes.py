@@ -72,6 +72,7 @@ GET /v1/console/locks
 GET /v1/console/find?q=a
 GET /v1/console/cluster
 GET /v1/console/status
+GET /v1/console/dns?name=medlar.service.consul
 GET /v1/console/traffic
 GET /v1/console/coordinates
 GET /v1/console/watch?list=services

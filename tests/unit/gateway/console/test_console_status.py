@@ -10,16 +10,18 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
 from rostra.common.model.autopilot import AutopilotConfiguration
+from rostra.common.model.election import Election, Voter
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.common.model.troubles import KINDS, Trouble
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import Unavailable
-from rostra.gateway.console import lists, status, verdicts
+from rostra.gateway.console import status, verdicts
 from rostra.gateway.console.backups import needs_mark, of_backups
 from rostra.gateway.console.certificates import certificates
-from rostra.gateway.console.cluster import by_autopilot, by_gossip
+from rostra.gateway.console.cluster import by_autopilot, by_consensus, by_gossip
+from rostra.gateway.console.dns import dns_service
 from rostra.gateway.console.runners import of_agentless
 from rostra.gateway.console.troubles import of_refusal
 from rostra.gateway.console.verdicts import MB, OwnToken, State, Verdict
@@ -39,7 +41,7 @@ def seen(cluster, hidden=()):
         (seen(by_autopilot(state(server("s2"), server("s3"), spare=1))), "", "passing", "of 3 servers tolerates 1 failure."),
         (seen(by_autopilot(state(server("s2"), server("s3", healthy=False, serf_status="failed")))), "", "warning", "s3: gossip has lost"),
         (seen(by_gossip([member("s1", MemberStatus.FAILED)], is_led=False, shows_servers=True)), "", "critical", "Start the servers"),
-        (seen(by_gossip([member("s1")], is_led=False, shows_servers=True)), "", "critical", "Enough servers are running"),
+        (seen(by_gossip([member("s1")], is_led=False, shows_servers=True)), "", "critical", "may not know all voters"),
         (seen(by_gossip([], is_led=False, shows_servers=True)), "No known servers", "critical", "rostra join"),
         (seen(by_gossip([member("s1")], is_led=False, shows_servers=True)), "refused", "critical", "reaches no server: refused"),
         (seen(by_gossip([member("s1")], is_led=True, shows_servers=True)), "", "unknown", "leader does not answer"),
@@ -271,7 +273,7 @@ def process(name, state="running"):
     ],
 )
 def test_services(processes, expected, dns):
-    assert (verdicts.of_services(processes).state, lists._dns_service(processes)) == (expected, dns)
+    assert (verdicts.of_services(processes).state, dns_service(processes)) == (expected, dns)
 
 
 LATE_AND_FULL = {"heartbeats": {"delay_ms": 2000}, "reached_limit": "agentless.max_instances", "unconfirmed_instances": 1}
@@ -310,3 +312,22 @@ def test_no_problem_hides_another(verdict, problems):
 )
 def test_the_advice_for_the_servers_begins_with_a_dead_process_of_this_node(processes, advice):
     assert verdicts.with_own_outage(Verdict(State.CRITICAL, "No server.", "Check."), processes).advice == advice
+
+
+def voter(name, problem="", *, is_missing=False):
+    return Voter(f"id-{name}", name, f"{name}:8300", problem, is_missing)
+
+
+@pytest.mark.parametrize(
+    ("election", "text", "advice"),
+    [
+        (Election((voter("s1"), voter("s2", "refused", is_missing=True))), "Alive: 1 of 2 servers. Needed: 2. Missing: s2.", "Start s2"),
+        (Election((voter("s1"), voter("s2"), voter("s3", "refused", is_missing=True))), "s3: refused.", "Enough servers are running"),
+        (Election((voter("s1"),), False, 3, ("b", "c")), "Found 1 of 3 servers: s1. Missing: b, c.", "Start 2 more servers"),
+        (Election((voter("s1", "they disagree"), voter("s2")), False, 2, ("old",)), "s1, s2. s1: they disagree.", "Fix the problem"),
+        (Election((voter("s1"),), False), "Found 1 server: s1.", "-bootstrap-expect"),
+    ],
+)
+def test_without_a_leader_consensus_counts_and_not_gossip(election, text, advice):
+    verdict = verdicts.of_servers(seen(by_consensus(election, (), [member("s1")])), "No cluster leader")
+    assert (verdict.state, text in verdict.text, advice in verdict.advice) == ("critical", True, True), verdict

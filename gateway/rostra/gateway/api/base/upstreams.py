@@ -9,6 +9,8 @@ from msgspec import Struct
 
 from rostra.common.access.operations import GossipOperation
 from rostra.common.model.authorities import Authorities
+from rostra.common.model.dns_lookups import DnsLookups
+from rostra.common.model.election import Election
 from rostra.common.model.members import Member
 from rostra.common.model.processes import NodeProcess, RoleProcess
 from rostra.common.model.servers import RaftSource
@@ -113,6 +115,9 @@ class Backends(Struct, frozen=True, kw_only=True):
     """Returns the processes of this node, from memory. It checks no right."""
     server_roles: Callable[[str, str], Awaitable[Sequence[RoleProcess]]] | None = None
     """Queries the server with this name and address for its roles."""
+    election: Callable[[Sequence[Member]], Awaitable[Election | None]] | None = None
+    """Asks these servers, and the other voters that they name, why there is no leader."""
+    dns_lookups: DnsLookups | None = None
     tokens: OwnTokens | None = None
     """None: this process has no ``acl`` block."""
     replica: Replica | None = None

@@ -777,8 +777,13 @@ const WORDS = {
     "It is unknown whether this node's DNS service runs. It would answer:",
     "本节点的 DNS 组件是否运行未知。若运行，将应答：",
   ],
-  "dns.says_nothing": ["DNS does not answer on this node: its dns service is down.", "本节点的 DNS 无应答：dns 组件未运行。"],
+  "dns.says_nothing": [
+    "DNS does not answer on this node: its dns service is down, or its port is in use.",
+    "本节点的 DNS 无应答：dns 组件未运行，或其端口被占用。",
+  ],
   "dns.down": ["no: this node's dns service is down", "否：本节点的 dns 组件未运行"],
+  "dns.port": ["no: another process uses this node's DNS port", "否：本节点的 DNS 端口被其他进程占用"],
+  "dns.failing": ["no: DNS responds with {detail}", "否：DNS 应答为 {detail}"],
   "dns.ttl": ["TTL {count} s", "TTL {count} 秒"],
   "dns.empty": ["No record of this type.", "没有此类型的记录。"],
   "dns.no_name": [

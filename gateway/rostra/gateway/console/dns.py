@@ -1,0 +1,62 @@
+"""Whether this node's DNS really answers: the state of its process and port, and ``/v1/console/dns``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from rostra.common.model.dns_lookups import DnsResult
+from rostra.common.model.processes import NodeProcess, ProcessState
+from rostra.common.role_clients.catalog import ReadOptions
+from rostra.common.taken_ports import taken_in
+from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.console.hidden import hidden_from
+from rostra.gateway.console.messages import Fields
+from rostra.gateway.console.parameters import required
+from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.request import Request
+
+DOWN: Final = "down"
+PORT: Final = "port"
+_NO_RESPONSE: Final = {
+    DOWN: DnsResult("NO_RESPONSE", reason="the dns service of the agent's node is down"),
+    PORT: DnsResult("NO_RESPONSE", reason="another process uses the agent's DNS port"),
+}
+
+
+class DnsCheck(Subject):
+    async def dns(self, request: Request, _options: ReadOptions) -> Fields:
+        """``result`` is None for a name outside of the domains or of the requested datacenter, and if the token may not read what it
+        stands for. It has no records, because the agent's token for DNS may see more than the caller."""
+        if (lookups := self._backends.dns_lookups) is None:
+            raise HttpError(501, "This gateway has no DNS")
+        text = required(request.parameters, "name")
+        name, result = lookups.parse(text), None
+        hidden = hidden_from(request, **{name.kind: name.subject}) if name.subject else []
+        is_requested = name.datacenter.lower() == (self._other(request) or self._settings.datacenter).lower()
+        if is_requested and name.kind != "outside" and not hidden:
+            result = _NO_RESPONSE.get(why_closed(self._backends.processes())) or await lookups.resolve(text)
+        return {
+            **msgspec.structs.asdict(name),
+            "is_remote": name.datacenter.lower() not in ("", self._settings.datacenter.lower()),
+            "domains": [each.strip(".") for each in self._settings.domains if each.strip(".")],
+            "result": result and {**msgspec.structs.asdict(result), "failed": result.is_failure},
+            "hidden": hidden,
+        }
+
+
+def dns_service(processes: Sequence[NodeProcess]) -> str:
+    """Whether a process of this node answers DNS: ``running``, ``down`` or ``unknown``."""
+    if why_closed(processes):
+        return DOWN
+    return "running" if any("dns" in each.roles and each.state.is_up for each in processes) else "unknown"
+
+
+def why_closed(processes: Sequence[NodeProcess]) -> str:
+    """Returns ``DOWN`` or ``PORT`` if it is known that no query reaches this node's DNS, and otherwise an empty string."""
+    serving = [each for each in processes if "dns" in each.roles]
+    if running := [each for each in serving if each.state.is_up]:
+        return PORT if all("DNS port" in taken_in(each.troubles) for each in running) else ""
+    return DOWN if serving and all(each.state is not ProcessState.UNKNOWN for each in serving) else ""

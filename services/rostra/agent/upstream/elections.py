@@ -1,0 +1,119 @@
+"""Asks the consensus of each server why there is no leader. Gossip cannot tell: after a restart, it lacks the servers that are down."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+from grpc import aio
+
+from rostra.agent.context import ProcessContext
+from rostra.common.model.election import Election, Voter
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.servers import server_address
+from rostra.common.programs.look_ups import LookUp
+from rostra.common.role_clients.calls import answer_of
+from rostra.errors import RostraError
+from rostra.v1 import consensus_pb2, raft_pb2
+
+ANSWER_S: Final = 1.0
+"""For each of the two rounds of calls. Both must fit into the time of the verdict about the servers."""
+MAX_ASKED: Final = 16
+"""In one round."""
+OWN: Final = ""
+"""Stands for the address of this node's consensus, which need not be reachable at the announced one."""
+
+Status: TypeAlias = consensus_pb2.ConsensusServiceGetStatusResponse
+Outcome: TypeAlias = Status | RostraError
+
+
+class Elections:
+    """``GetStatus`` needs neither a leader nor a token, so this also works while no token can be checked."""
+
+    def __init__(self, process: ProcessContext) -> None:
+        self._process = process
+
+    async def survey(self, servers: Sequence[Member]) -> Election | None:
+        """``servers`` are those in gossip. Returns None if a server has a leader, or if none tells its voters."""
+        alive = [each for each in servers if each.status is MemberStatus.ALIVE]
+        has_own = self._process.identity.server and self._process.wiring.reaches("consensus")
+        outcomes = await self._ask_all([*([OWN] if has_own else []), *map(server_address, alive)])
+        outcomes |= await self._ask_all(each.address for each in _newest_voters(outcomes) if each.address not in outcomes)
+        statuses = _statuses(outcomes)
+        if any(each.leadership.leader for each in statuses):
+            return None
+        if voters := _newest_voters(outcomes):
+            return Election(tuple(_judged(each, outcomes) for each in voters))
+        waiting = {each.id.node_id: each.election for each in statuses if each.election.bootstrap}
+        if not waiting or any(each.cluster_id for each in statuses):
+            return None
+        expected = max(each.expected_servers for each in waiting.values())
+        reasons = {node_id: each.bootstrap for node_id, each in waiting.items() if len(alive) >= expected}
+        found = (Voter(node_id := each.tags.get("id", ""), each.name, server_address(each), reasons.get(node_id, "")) for each in alive)
+        return Election(tuple(found), has_cluster=False, expected=expected, unjoined=await self._unjoined(alive))
+
+    async def ask(self, address: str) -> Outcome:
+        """Returns the status of the consensus behind a server port, or why there is none."""
+        wiring = self._process.wiring
+        try:
+            if address == OWN:
+                return await _get_status(wiring.channel("consensus"))
+            async with wiring.connector.connect(address) as channel:
+                return await _get_status(channel)
+        except RostraError as error:
+            return error
+
+    async def _ask_all(self, addresses: Iterable[str]) -> dict[str, Outcome]:
+        asked = list(dict.fromkeys(addresses))[:MAX_ASKED]
+        return dict(zip(asked, await asyncio.gather(*map(self.ask, asked)), strict=True))
+
+    async def _unjoined(self, alive: Sequence[Member]) -> tuple[str, ...]:
+        """Leaves out look-ups, which may contain secrets, and names that do not resolve in time."""
+        from rostra.gossip.joining import resolve  # a separate gateway does not load gossip otherwise
+
+        settings, known = self._process.settings, {(each.address, each.port) for each in alive}
+        entries = [each for each in dict.fromkeys((*settings.join.start_join, *settings.join.retry_join)) if not isinstance(each, LookUp)]
+
+        async def is_unjoined(entry: str) -> bool:
+            with suppress(TimeoutError):
+                try:
+                    addresses = await asyncio.wait_for(resolve(entry, settings.ports.serf_lan), ANSWER_S)
+                except RostraError:
+                    return True
+                return known.isdisjoint((each.host, each.port) for each in addresses)
+            return False
+
+        results = await asyncio.gather(*map(is_unjoined, entries[:MAX_ASKED]))
+        return tuple(entry for entry, is_open in zip(entries, results, strict=False) if is_open)
+
+
+async def _get_status(channel: aio.Channel) -> Status:
+    """Calls without the generated stubs, which client agents do not load."""
+    request = consensus_pb2.ConsensusServiceGetStatusRequest
+    method = channel.unary_unary("/rostra.v1.ConsensusService/GetStatus", request.SerializeToString, Status.FromString)
+    return await answer_of(method(request(), timeout=ANSWER_S))
+
+
+def _statuses(outcomes: Mapping[str, Outcome]) -> list[Status]:
+    return [each for each in outcomes.values() if not isinstance(each, RostraError)]
+
+
+def _newest_voters(outcomes: Mapping[str, Outcome]) -> Sequence[raft_pb2.RaftMember]:
+    """A server that was removed may still count itself, so the newest log decides (Raft, section 5.4.1)."""
+    elections = [each.election for each in _statuses(outcomes) if each.election.voters]
+    return max(elections, key=lambda each: (each.last_log_term, each.last_log_index)).voters if elections else ()
+
+
+def _judged(member: raft_pb2.RaftMember, outcomes: Mapping[str, Outcome]) -> Voter:
+    name, address, outcome = member.node_name or member.id.node_id, member.address, outcomes.get(member.address)
+    if any(each.id == member.id for each in _statuses(outcomes)):
+        return Voter(member.id.node_id, name, address)
+    if outcome is None:
+        problem = "it is not alive in gossip"
+    elif isinstance(outcome, RostraError):
+        problem = f"it does not respond at {address} ({outcome})"
+    else:
+        problem = f"the server at {address} does not have its Raft log"
+    return Voter(member.id.node_id, name, address, problem, is_missing=True)

@@ -1,0 +1,164 @@
+"""``rostra status`` counts and names the missing voters, and a faultless first start logs no warning."""
+
+from __future__ import annotations
+
+import json
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.tiers import TESTS
+from tests.support.waiting import eventually
+
+from .admission.secrets import init, token_in
+from .harness.defaults import SOON_S
+from .harness.deployment import ROLES
+from .harness.machines import Machine, Site, servers_in, site_in, started
+
+pytestmark = pytest.mark.process
+
+LAYOUTS = pytest.mark.parametrize("roles", [("agent",), ROLES], ids=["agent", "six processes"])
+
+
+def says(machine: Machine, *parts: str) -> str:
+    """Waits until the critical result about the servers has these parts, and returns its text and advice."""
+
+    def has_them() -> str:
+        (found,) = (each for each in json.loads(machine.run("status", "-format=json").stdout)["verdicts"] if each["subject"] == "servers")
+        said = f"{found['text']} {found['advice']}"
+        assert found["state"] == "critical", found
+        assert all(part in said for part in parts), said
+        return said
+
+    return eventually(has_them, SOON_S)
+
+
+def secure_servers(site: Site, *flags: str) -> list[Machine]:
+    """Three servers as in the guide, not started yet."""
+    servers = [site.machine(f"s{number}") for number in (1, 2, 3)]
+    secrets = init(site, "secrets", f"-servers={','.join(f'{each.host}:{site.admission_port}' for each in servers)}")
+    site.token = token_in(secrets)
+    for server in servers:
+        server.flags = [f"-init-from={secrets}/cluster.json", *flags]
+    return servers
+
+
+def warnings(site: Site) -> list[str]:
+    return [line for machine in site.machines for line in machine.output.splitlines() if re.search(r"\[(WARN|ERROR)\]", line)]
+
+
+@pytest.mark.ci
+def test_after_a_power_cut_a_server_and_a_client_name_the_missing_voters(tmp_path: Path) -> None:
+    with started(servers_in(tmp_path)) as site:
+        site.wait_for_voters(3)
+        one, two, three = (each.serves() for each in site.machines)
+        for server in (one, two, three):
+            server.kill()
+        one.start()
+        client = site.machine("client", f"-retry-join={one.lan}").start()
+        for machine in (one, client):
+            assert "Enough" not in says(machine, "Alive: 1 of 3 servers. Needed: 2. Missing: s2, s3.", "Start s2, s3")
+        overview = one.api.get("/v1/console/now").json()["cluster"]
+        assert (overview["servers"], "Missing: s2, s3" in overview["text"]) == (3, True)
+        assert one.dns.ask("consul.service.consul").rcode() == 2
+        explained = one.run("explain", "consul")
+        assert (explained.returncode, "SERVFAIL" in explained.stdout) == (2, True), explained
+
+        two.destroy()
+        says(two.start(), "Alive: 1 of 3", "s2: the server at", "does not have its Raft log")
+        three.start()
+        site.wait_for_leader()
+        eventually(lambda: one.run("explain", "consul").returncode == 0, SOON_S)
+
+
+def test_after_ctrl_c_on_all_servers_the_last_one_is_missing(tmp_path: Path) -> None:
+    with started(servers_in(tmp_path)) as site:
+        site.wait_for_voters(3)
+        one, two, three = (each.serves() for each in site.machines)
+        for server in (one, two, three):
+            server.stop(signal.SIGINT)
+        for server in (one.start(), two.start()):
+            assert "Enough" not in says(server, "Missing: s3.", "Start s3")
+        three.start().serves()
+
+
+@LAYOUTS
+def test_a_new_secure_cluster_names_the_missing_server_and_never_warns(tmp_path: Path, roles: tuple[str, ...]) -> None:
+    with site_in(tmp_path) as site:
+        one, two, three = secure_servers(site, "-bootstrap-expect=3")
+        one.start(roles=roles).process.wait_for_line("listening", SOON_S)
+        two.start()
+        says(one, "Found 2 of 3 servers: s1, s2.", f"Missing: {three.host}.", "Start 1 more server.")
+        assert "Run rostra status" in one.run("members").stderr
+        # The line is repeated after 30 s, which is longer than the patience of every warning.
+        eventually(lambda: two.output.count("found 2 of 3") > 1, 2 * SOON_S)
+        three.start()
+        eventually(lambda: all(each.run("status").returncode == 0 for each in (one, two, three)), SOON_S)
+        assert warnings(site) == []
+
+        for server in (one, two, three):
+            server.kill()
+        says(one.start(roles=roles), "Alive: 1 of 3 servers. Needed: 2. Missing: s2, s3.")
+        eventually(lambda: "kind=stale_views" in one.output, SOON_S, "a lost quorum is still a problem")
+
+
+@pytest.mark.ci
+def test_secure_servers_that_start_together_do_not_warn(tmp_path: Path) -> None:
+    with site_in(tmp_path) as site:
+        for server in [each.start() for each in secure_servers(site, "-bootstrap-expect=3")]:
+            server.serves()
+        assert warnings(site) == []
+
+
+def test_the_first_server_of_init_does_not_warn(tmp_path: Path) -> None:
+    with site_in(tmp_path) as site:
+        site.first("first")
+        assert warnings(site) == []
+
+
+def test_the_first_example_of_the_grpc_guide_works_in_a_secure_cluster(tmp_path: Path) -> None:
+    guide = (TESTS.parent / "docs/guides/use/grpc.md").read_text()
+    example = guide.partition("<!-- file: first.py -->\n```python\n")[2].partition("```")[0]
+    with site_in(tmp_path) as site:
+        first = site.first("first")
+        command = [sys.executable, "-c", example.replace("127.0.0.1:8502", first.grpc)]
+        done = subprocess.run(command, env={"CONSUL_HTTP_TOKEN": site.token}, capture_output=True, text=True, timeout=SOON_S, check=False)
+        assert done.stdout == "printing at 10.0.0.41:631\n", done.stderr
+
+
+def test_an_open_cluster_that_waits_for_a_server_does_not_warn(tmp_path: Path) -> None:
+    with servers_in(tmp_path) as site:
+        one, two, three = site.machines
+        says(one.start(), "Found 1 of 3 servers: s1.", f"Missing: {two.lan}, {three.lan}.", "Start 2 more servers.")
+        eventually(lambda: one.output.count("found 1 of 3") > 1, 2 * SOON_S)
+        for server in (two.start(), three.start(), one):
+            server.serves()
+        assert warnings(site) == []
+
+
+@pytest.mark.ci
+def test_a_forgotten_bootstrap_expect_is_named(tmp_path: Path) -> None:
+    with site_in(tmp_path) as site:
+        secure = secure_servers(site)[0].start()
+        assert "-bootstrap-expect 3" in secure.process.wait_for_line("no server has admitted this node yet", SOON_S)
+        says(site.machine("open", "-server").start(), "restart the servers with -bootstrap-expect")
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize(
+    ("flags", "cure"),
+    [
+        (["-init-from={}", "-bootstrap-expect=3"], "use -init-from {}/cluster.json"),
+        (["-init-from={}"], "use -init-from {}/cluster.json"),
+        (["-invite-file={}"], "use -invite-file {}/invite"),
+    ],
+)
+def test_the_directory_of_the_secrets_in_place_of_a_file_is_corrected(tmp_path: Path, flags: list[str], cure: str) -> None:
+    with site_in(tmp_path) as site:
+        secrets = init(site, "secrets", "-servers=127.0.33.1")
+        refused = site.machine("s1").start(*(each.format(secrets) for each in flags)).refusal()
+        assert cure.format(secrets) in refused
