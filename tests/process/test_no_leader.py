@@ -107,11 +107,17 @@ def test_a_new_secure_cluster_names_the_missing_server_and_never_warns(tmp_path:
 
 
 @pytest.mark.ci
-def test_secure_servers_that_start_together_do_not_warn(tmp_path: Path) -> None:
+def test_secure_servers_start_together_without_a_warning_and_a_client_misses_them(tmp_path: Path) -> None:
     with site_in(tmp_path) as site:
-        for server in [each.start() for each in secure_servers(site, "-bootstrap-expect=3")]:
+        one, two, three = (each.start() for each in secure_servers(site, "-bootstrap-expect=3"))
+        for server in (one, two, three):
             server.serves()
         assert warnings(site) == []
+
+        client = site.machine("client", f"-invite-file={tmp_path}/secrets/invite").start().serves()
+        two.kill()
+        three.pause()
+        says(client, "Missing: s2, s3.")
 
 
 def test_the_first_server_of_init_does_not_warn(tmp_path: Path) -> None:

@@ -109,8 +109,9 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led
 def by_consensus(election: Election, expired: Container[str], in_gossip: Sequence[Member]) -> Fields:
     """The cluster without a leader, as its servers see it. It has the fields of ``by_gossip``, and ``election``."""
     members = {member.name: member for member in in_gossip}
-    rows = [_voter(voter, members.get(voter.name), is_expired=voter.name in expired) for voter in election.voters]
-    missing = [voter.name for voter in election.voters if voter.is_missing]
+    voters = sorted(election.voters, key=lambda voter: voter.name)
+    rows = [_voter(voter, members.get(voter.name), is_expired=voter.name in expired) for voter in voters]
+    missing = [voter.name for voter in voters if voter.is_missing]
     if election.has_cluster:
         needed = _needed(len(rows), on_etcd=False)
         text = f"{_NO_LEADER} Alive: {len(rows) - len(missing)} of {_count(len(rows))}. Needed: {needed}."

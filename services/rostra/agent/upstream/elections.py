@@ -113,7 +113,7 @@ def _judged(member: raft_pb2.RaftMember, outcomes: Mapping[str, Outcome]) -> Vot
     if outcome is None:
         problem = "it is not alive in gossip"
     elif isinstance(outcome, RostraError):
-        problem = f"it does not respond at {address} ({outcome})"
+        problem = str(outcome) if address in str(outcome) else f"it does not respond at {address} ({outcome})"
     else:
         problem = f"the server at {address} does not have its Raft log"
     return Voter(member.id.node_id, name, address, problem, is_missing=True)

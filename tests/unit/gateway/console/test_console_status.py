@@ -324,7 +324,7 @@ def voter(name, problem="", *, is_missing=False):
         (Election((voter("s1"), voter("s2", "refused", is_missing=True))), "Alive: 1 of 2 servers. Needed: 2. Missing: s2.", "Start s2"),
         (Election((voter("s1"), voter("s2"), voter("s3", "refused", is_missing=True))), "s3: refused.", "Enough servers are running"),
         (Election((voter("s1"),), False, 3, ("b", "c")), "Found 1 of 3 servers: s1. Missing: b, c.", "Start 2 more servers"),
-        (Election((voter("s1", "they disagree"), voter("s2")), False, 2, ("old",)), "s1, s2. s1: they disagree.", "Fix the problem"),
+        (Election((voter("s2"), voter("s1", "they disagree")), False, 2, ("old",)), "s1, s2. s1: they disagree.", "Fix the problem"),
         (Election((voter("s1"),), False), "Found 1 server: s1.", "-bootstrap-expect"),
     ],
 )
