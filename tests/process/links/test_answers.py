@@ -27,3 +27,11 @@ def test_a_failover_with_a_narrow_token_is_an_error(pair):
     assert reader.api.get("/v1/query/web/execute").status_code == 403
     assert reader.dns.code("web.query.consul") == "SERVFAIL"
     assert "Permission denied" in reader.run("query", "execute", "web").stderr
+
+
+def test_explain_tests_a_name_across_the_link(pair):
+    pair.link()
+    pair.provider.register("web-explained")
+    for arguments in (["web-explained.service.west.consul"], ["-datacenter=west", "web-explained"]):
+        said = eventually(lambda arguments=arguments: pair.reader.first.cli("explain", *arguments), SOON_S)
+        assert "is in DNS (web-explained.service.west.consul)" in said

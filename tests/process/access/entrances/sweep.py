@@ -19,9 +19,15 @@ LOGINS: Final = (
     "AclService/LoginAcl", "AclService/BeginOidcLogin", "AclService/FinishOidcLogin",
 )  # fmt: skip
 """Their credentials are wrong, so no token makes them succeed."""
-EMPTY: Final = ("GET /v1/console/rights", "GET /v1/agent/refused", "AgentService/ListRefusedEntries", "ConsoleService/CountUnrunChecks")
-"""Rights name no record, and these clusters have no refused entry and no runner. ``admission/test_services_in_files.py`` tests who sees
-an entry, and ``test_every_method_needs_a_right.py`` who sees a check that nobody runs."""
+EMPTY: Final = (
+    "GET /v1/console/rights",
+    "GET /v1/agent/refused",
+    "AgentService/ListRefusedEntries",
+    "ConsoleService/CountUnrunChecks",
+    "GET /v1/console/dns",
+)
+"""Rights and DNS results name no record, and these clusters have no refused entry and no runner.
+``admission/test_services_in_files.py`` tests who sees an entry, and ``test_every_method_needs_a_right.py`` a check that nobody runs."""
 ADMITTED: Final = (
     b"no running agent",
     b"this cluster has no invitations",
@@ -56,6 +62,7 @@ COUNTS: Final = {
     "ConsoleService/GetServiceHistory": (b"passing: 1",),
     "GET /v1/console/status": (b'"pid":', b" free for "),
     "GET /v1/console/traffic": (b'"steps":[',),
+    "GET /v1/console/dns": (b'"answered":',),
 }
 """These answers have no names of records, only numbers: of instances, of processes, of free bytes."""
 
