@@ -61,7 +61,7 @@ def test_all_default_ports_open_once_they_are_free(tmp_path: Path) -> None:
                 held.enter_context(occupy(node.host, port, socket.SOCK_STREAM))
             node.start()
             assert "(HTTP: in use, HTTPS: -1, gRPC: in use, DNS: in use)" in node.process.wait_for_line("Client Addr", SOON_S)
-            eventually(lambda: probe(ready) == "not ready: DNS port, HTTP port, gRPC port", SOON_S)
+            eventually(lambda: probe(ready) == "not ready: DNS port, HTTP port", SOON_S)
         eventually(lambda: probe(ready) == "ready", SOON_S)
         node.serves()
         assert_dns_answers(node)

@@ -1,8 +1,8 @@
 """The metrics port. If processes of one node have the same ``metrics_addr``, the first one listens there and answers for the whole node.
 
 ``/metrics`` has the text format of Prometheus. ``/health/live`` answers 200 while the event loop runs; it does not depend on a leader.
-``/health/ready`` answers 200 if every role is ready and no port is taken, otherwise 503 with their names. With ``?voter``, the
-consensus among them also needs its vote. ``/health/connected`` also requires contact with a leader.
+``/health/ready`` answers 200 if every role is ready and no HTTP or DNS port is taken, otherwise 503 with their names. With
+``?voter``, the consensus among them also needs its vote. ``/health/connected`` also requires contact with a leader.
 """
 
 from __future__ import annotations
@@ -148,6 +148,7 @@ class MetricsPort(_HttpPort):
         waiting = dict.fromkeys(part.name for part in self._parts if not part.ready)
         others = self._others()
         taken = dict.fromkeys(taken_in([*troubles.present(), *(trouble for each in others for trouble in troubles_of(each))]))
+        taken.pop("gRPC port", None)  # Consul opens none by default, so a second agent on a host often has not changed it
         return [*waiting, *taken, *(each.name for each in others if each.state != ProcessState.RUNNING.value)]
 
     def _others(self) -> list[NodeProcess]:
