@@ -143,3 +143,17 @@ def test_the_process_that_runs_a_leave_forgets_the_cluster_too(site, tmp_path):
     for process in server.running.values():
         process.wait(SOON_S)
     assert [json.loads(file.read_text())["cluster"] for file in stored] == [""] * len(stored)
+
+
+def test_an_only_server_without_its_node_id_file_names_the_id_of_its_raft_log(site):
+    server = site.agent("server", "-server", "-bootstrap", "-hcl=performance { raft_multiplier = 1 }")
+    server.start()
+    assert server.api.put("/v1/kv/kept").is_success
+    former = node_id(server)
+    server.kill()
+    (server.data / "node-id").unlink()
+    server.start_one("agent").wait_for_line(f"restart this node once with -node-id {former}", SOON_S)
+    server.kill()
+    server.commands["agent"].append(f"-node-id={former}")
+    server.start()
+    assert server.api.get("/v1/kv/kept").is_success
