@@ -31,7 +31,7 @@ class DnsCheck(Subject):
         """``result`` is None for a name outside of the domains or of the requested datacenter, and if the token may not read what it
         stands for. It has no records, because the agent's token for DNS may see more than the caller."""
         if (lookups := self._backends.dns_lookups) is None:
-            raise HttpError(501, "This gateway has no DNS")
+            raise HttpError(404, "This gateway has no DNS")
         text = required(request.parameters, "name")
         name, result = lookups.parse(text), None
         hidden = hidden_from(request, **{name.kind: name.subject}) if name.subject else []

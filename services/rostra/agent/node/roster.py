@@ -78,7 +78,8 @@ class Roster:
         """The looks that remain until the node is unchecked."""
         self._valid_looks = valid_looks
         """The looks that remain until the results from before gossip's start are outdated. Infinite once local has taken over."""
-        self._has_heard_local = False
+        self._looks_for_sync = math.inf
+        """The looks that remain for local to replace the results from before its outage. Infinite until it has started."""
         self.report(own)
         for role, was_lacking in expected.items():
             self.expect(role, is_down=was_lacking)
@@ -94,8 +95,8 @@ class Roster:
 
     @property
     def awaits_local(self) -> bool:
-        """Whether no local role has reported since gossip's start, but one still has time."""
-        return not (self._has_heard_local or self.is_unchecked)
+        """Whether no local role has been ready since gossip's start or since the node was unchecked, but one still has time."""
+        return self._looks_for_sync > 0 and not self.is_unchecked
 
     @property
     def has_outdated_results(self) -> bool:
@@ -156,9 +157,12 @@ class Roster:
         self.version += known is None or known.process != process
         self._entries[process.id] = _Entry(process)
         if "local" in process.roles and process.has_started:
+            if is_ready := process.state == ProcessState.RUNNING.value:
+                self._looks_for_sync = 0
+            elif self.is_unchecked or self._looks_for_sync == math.inf:
+                self._looks_for_sync = FIRST_REPORT_LOOKS
             self._looks_for_local = UNCHECKED_LOOKS
-            self._has_heard_local = True
-            if self._valid_looks > 0 or process.state == ProcessState.RUNNING.value:
+            if self._valid_looks > 0 or is_ready:
                 self._valid_looks = math.inf
 
     def end(self, process_id: str, state: ProcessState, reason: str) -> None:
@@ -173,6 +177,7 @@ class Roster:
     def look(self) -> None:
         """Lets a second pass."""
         self._looks_for_local -= 1
+        self._looks_for_sync -= 1
         self._valid_looks -= 1
         for process_id, entry in tuple(self._entries.items()):
             entry.silent += 1

@@ -91,7 +91,7 @@ async def test_old_results_count_longer_only_for_a_cached_address(directory, mon
         assert tags.tags == AWAITS
 
 
-@pytest.mark.parametrize(("started_after_s", "announced"), [(5, {}), (25, OUTDATED)])
+@pytest.mark.parametrize(("started_after_s", "announced"), [(5, AWAITS), (25, OUTDATED)])
 @in_virtual_time
 async def test_outdated_results_do_not_count_until_the_checker_has_synced_or_for_a_minute(directory, started_after_s, announced):
     await first_run(directory, "local")
@@ -101,7 +101,27 @@ async def test_outdated_results_do_not_count_until_the_checker_has_synced_or_for
         await world.node(checker)
         await asyncio.sleep(30)
         assert tags.tags == announced
-        await asyncio.sleep(30)
+        await asyncio.sleep(32)
+        assert tags.tags == {}
+
+
+@pytest.mark.parametrize("syncs", [True, False])
+@in_virtual_time
+async def test_a_critical_node_stays_critical_until_its_checker_has_synced_or_for_a_minute(directory, syncs):
+    async with gossip(directory) as (world, _, tags):
+        link = Link(own("local"), world.channel)
+        await link.start()
+        await asyncio.sleep(5)
+        await link.stop()
+        await asyncio.sleep(25)
+        (checker := own("local")).waits_for = "its first sync"
+        await world.node(checker)
+        for _ in range(100):
+            assert tags.tags in (DOWN, AWAITS)
+            await asyncio.sleep(0.5)
+        if syncs:
+            checker.waits_for = ""
+        await asyncio.sleep(3 if syncs else 15)
         assert tags.tags == {}
 
 
