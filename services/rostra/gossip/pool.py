@@ -35,7 +35,7 @@ from rostra.gossip.namesake_trouble import report_namesake
 from rostra.gossip.network_faults import NetworkFaults
 from rostra.gossip.persistence import Persistence
 from rostra.gossip.query_run import KeyringResult, QueryRun, collect_key_responses
-from rostra.gossip.restored import TAKE_OVER_S, are_suspected
+from rostra.gossip.restored import TAKE_OVER_S
 from rostra.gossip.serf.departure import LeaveProgress, LeaveStep
 from rostra.gossip.serf.key_queries import KeyOperation
 from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, QueryKey, QueryRequest
@@ -271,12 +271,8 @@ class Pool:
 
     @property
     def lacks_servers(self) -> bool:
-        """Whether this member needs a server, and none is alive. For a client of a secure cluster, also if most are suspected."""
-        if self._belonging is None or self._core.serf.members.is_leaving:
-            return False
-        if self._is_client and self.has_private_keys:
-            return are_suspected(self._core.membership, self._belonging.possible_servers)
-        return self._belonging.lacks_servers
+        """Whether this member needs a server, and none is alive."""
+        return self._belonging is not None and self._belonging.lacks_servers and not self._core.serf.members.is_leaving
 
     @property
     def is_settled(self) -> bool:

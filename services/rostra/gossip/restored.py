@@ -17,7 +17,7 @@ TAKE_OVER_S: Final = 30.0
 """How long a new server takes over clients without servers: gossip may still show their lost servers alive."""
 
 
-def are_suspected(membership: Membership, servers: Collection[str]) -> bool:
+def _are_suspected(membership: Membership, servers: Collection[str]) -> bool:
     """Whether most of these servers are suspected, or there are none. A client that is alone needs up to 15 s to probe all of three."""
     trusted = sum(name in membership.nodes and membership.nodes[name].state is NodeState.ALIVE for name in servers)
     return not servers or 2 * trusted < len(servers)
@@ -41,7 +41,7 @@ class RestoredCluster:
             return False
         if self._seen_at is None:
             self._seen_at = now
-        if now > self._seen_at + TAKE_OVER_S or not are_suspected(membership, own):
+        if now > self._seen_at + TAKE_OVER_S or not _are_suspected(membership, own):
             return False
         for name in own:
             membership.accuse(name, now)

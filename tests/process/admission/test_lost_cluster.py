@@ -60,11 +60,11 @@ def test_servers_and_clients_name_the_restore_which_ends_it(tmp_path: Path, chan
 
 @pytest.mark.parametrize("name", ["server", "new"])
 def test_clients_follow_a_restore_without_waiting_for_gossip_to_give_their_servers_up(tmp_path: Path, name: str) -> None:
-    """No suspicion times out here. The restored server has a new address, which only one client knows."""
+    """No suspicion times out here. The restored server has a new address, and joins only one client."""
     with site_in(tmp_path, "-hcl=gossip_lan { suspicion_mult = 1000 }") as site:
         server, file, moved = site.first("server"), tmp_path / "last.snap", f"{site.network}.9"
         second = site.machine("second").start(f"-invite={server.invite(Server=True)}").serves()
-        finder = site.machine("finder").start(f"-invite={server.invite()}", f"-retry-join={moved}").serves()
+        finder = site.machine("finder").start(f"-invite={server.invite()}").serves()
         other = site.machine("other").start(f"-invite={server.invite()}").serves()
         server.cli("snapshot", "save", str(file))
         other.cli("services", "register", "-name=later")
@@ -74,6 +74,7 @@ def test_clients_follow_a_restore_without_waiting_for_gossip_to_give_their_serve
         server.name = name
         server.move_to(moved)
         server.start(f"-init-from={file}").serves()
+        server.cli("join", finder.lan)
         for client in (finder, other):
             client.serves()
             eventually(lambda client=client: client.dns.addresses("later.service.consul") == [other.host], SOON_S)

@@ -194,7 +194,9 @@ NOT_COMPARED: Final = {
     **_because(
         "not set on the public port",
         *_fields("ConsensusServiceGetStatusResponse", "cluster_id id state stats command_level ticket_digest progress contacts links"),
-        *_fields("Leadership", "term last_contact_ms commit_index needs_no_leader has_diverged"),
+        "ConsensusServiceGetStatusResponse.election",
+        *_fields("Election", "bootstrap expected_servers found_servers last_log_index last_log_term voters"),
+        *_fields("Leadership", "term last_contact_ms commit_index needs_no_leader has_diverged needed_index"),
     ),
     **_because(
         "the HTTP counterpart does not show it",
@@ -207,7 +209,7 @@ NOT_COMPARED: Final = {
         *_fields("ListDatacentersResponse", "known coordinates"),
         *_fields("ResolveAclTokenResponse", "policies roles"),
         *_fields("NodeProcess", "id has_started shared_metrics_address troubles advertise_address advertise_wan_address disk"),
-        *_fields("NodeProcess", "keeps_secrets secrets_epoch pinned_cluster log_node_id"),
+        *_fields("NodeProcess", "keeps_secrets secrets_epoch pinned_cluster log_node_id lacks_vote"),
         "Node.coordinate",
         "Check.status_since_ns",
         "ServiceSummary.instances",

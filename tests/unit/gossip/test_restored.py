@@ -8,6 +8,7 @@ from msgspec import structs
 from rostra.common.telemetry import troubles
 from rostra.gossip.belonging import Place
 from rostra.gossip.joining import RetryJoin
+from rostra.gossip.swim.membership import NodeState
 from tests.support.ports import free_port
 from tests.support.waiting import until
 
@@ -38,16 +39,23 @@ async def client(pools, name, *addresses):
     return pool
 
 
+def suspected(pool):
+    return [name for name, node in pool._core.membership.nodes.items() if name.startswith("s") and node.state is NodeState.SUSPECT]
+
+
 @pytest.mark.ci
 @pytest.mark.parametrize("name", ["s0", "new"])
-async def test_one_client_finds_the_restored_server_and_all_follow(pools, name):
+async def test_one_client_joins_the_restored_server_and_all_follow(pools, name):
     lost, port = [await server(pools, f"s{number}", "lost") for number in range(3)], free_port()
     await lost[0].join([str(each.address) for each in lost[1:]])
     clients = [await client(pools, "finder", str(lost[0].address), f"127.0.0.1:{port}"), await client(pools, "other", str(lost[0].address))]
     await until(lambda: all(each.population == 5 for each in clients))
     for each in lost:
         await pools.stop(each)
-    await server(pools, name, "restored", port, was="lost")
+    restored = await server(pools, name, "restored", port, was="lost")
+    await until(lambda: all(len(suspected(each)) >= 2 for each in clients))
+    assert not clients[0].lacks_servers, "a stall must not lead the client to its other address, where a copy may run"
+    await clients[0].join([str(restored.address)])
     await until(lambda: all(each.joined_cluster == "restored" for each in clients))
     for each in clients:
         assert [member.port for member in each.members() if member.name == name] == [port]

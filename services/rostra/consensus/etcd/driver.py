@@ -82,6 +82,7 @@ class EtcdConsensus:
         self._office = Office(own, self._follower, self._writer, access, self._entrance, self._is_fit_to_lead, rng)
         self._admitted = asyncio.Event()
         self._started_at = math.inf
+        self._knew_end_at = -math.inf
         self._leadership = Watched(NOBODY)
         self._vacant_since = -math.inf
         self._seen_history = ("", 0)
@@ -148,6 +149,8 @@ class EtcdConsensus:
         clock = asyncio.get_running_loop().time
         while True:
             await asyncio.sleep(DUTIES_S)
+            if self._knows_end:
+                self._knew_end_at = clock()
             self._update_leadership()
             self._entrance.look(is_inside=self.view.is_admitted)
             self.state_machines.check(clock(), leads=self._office.leads)
@@ -332,9 +335,14 @@ class EtcdConsensus:
 
     @property
     def needed_index(self) -> int:
-        """As ``Engine.needed_index``. etcd may renew leases while this server cannot read the log, whose end is then unknown."""
-        knows_end = self._follower.is_following and not (self._access.refusal or self._access.is_stuck)
-        return self.view.log.last_index if knows_end else UNKNOWN_END
+        """As ``Engine.needed_index``. etcd may renew leases while this server cannot read the log, whose end is then unknown. If etcd
+        has not answered since either, the end at its last answer is known."""
+        is_known = self._knows_end or self._access.answered_at <= self._knew_end_at + DUTIES_S
+        return self.view.log.last_index if is_known else UNKNOWN_END
+
+    @property
+    def _knows_end(self) -> bool:
+        return self._follower.is_following and not (self._access.refusal or self._access.is_stuck)
 
     @property
     def state(self) -> str:
