@@ -25,6 +25,7 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.errors import Unavailable
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc, processes_pb2_grpc
+from rostra.version import VERSION
 from tests.process.sequences.plan import NODE, Action, Local, State
 from tests.support.builders import own_process
 
@@ -140,13 +141,19 @@ class SimulatedNode:
         node_id = folder.node_id(str(uuid.uuid5(uuid.NAMESPACE_DNS, self.name)) if self._spans_hosts else "")
         identity, tokens = Identity(self.name, node_id, "dc1", "10.0.0.1", server=layout.is_server), AgentTokens(settings.acl, None)
         own, restarts = own_process(settings, tokens), asyncio.Event()
-        context = SimpleNamespace(identity=identity, settings=settings, folder=folder, stop=lambda _: restarts.set())
+
+        def restart(flag):
+            folder.keep_node_id(flag.removeprefix("-node-id="))
+            restarts.set()
+
+        context = SimpleNamespace(identity=identity, settings=settings, stop=restart)
         relay = Relay(own, self, folder.path, None, identity, take_node_id=lambda node_id: take_node_id(context, node_id))
         self._port.relay = relay
         self._port.status = gossip_pb2.GetStatusResponse(
             node={"name": self.name, "id": node_id, "datacenter": "dc1"},
             advertise_address=identity.address,
             server=layout.is_server,
+            build=VERSION,
             joined_cluster=CLUSTER,
             pinned_cluster=CLUSTER if self._spans_hosts and not layout.is_on_etcd else "",
         )
@@ -174,8 +181,8 @@ class SimulatedNode:
         facts = await identity.find(lambda: Identity("host", str(uuid.uuid4()), "dc1"))
         tokens = AgentTokens(loaded.settings.acl, directory)
         own, engine = own_process(loaded.settings, tokens), self._open_log(directory, facts.identity) if process == "consensus" else None
-        identity.follow(SimpleNamespace(node=SimpleNamespace(own=own), is_leaving=False), tokens, None, engine)
         link = Link(own, self._channel)
+        identity.follow(SimpleNamespace(node=SimpleNamespace(own=own, listed=link.processes), is_leaving=False), tokens, None, engine)
         try:
             await link.start()
             await asyncio.sleep(START_S)

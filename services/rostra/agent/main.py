@@ -125,12 +125,13 @@ def _run(argv: Sequence[str], role: str | None) -> int:
 
 
 def _restart(argv: Sequence[str], role: str | None, manager: Manager) -> int:
-    """Replaces the process with a new one. Under a service manager it fails instead, so that the manager restarts it."""
-    if not manager.listens:
+    """Replaces the process with a new one. Under a service manager it fails instead, so that the manager restarts it, unless it has
+    additional flags, which the manager would drop."""
+    if manager.restarts_in_place or not manager.listens:
         hold_signals()  # the new program would inherit that they are ignored
         command = [sys.executable, "-P", "-m", "rostra.cli", role or "agent", *argv]
         QUEUE.flush()
-        os.execve(command[0], command, initial_environment())  # noqa: S606
+        os.execve(command[0], command, initial_environment() | manager.variables)  # noqa: S606
     return EXIT_FAILED
 
 
@@ -295,6 +296,7 @@ class _Agent:
 
     def _stop(self, *restart_flags: str) -> None:
         self.restart_flags = restart_flags or self.restart_flags
+        self._manager.restarts_in_place = bool(self.restart_flags)
         self._process.end()
 
     async def _clean_up(self, context: ProcessContext, signals: SignalHandlers) -> None:

@@ -43,6 +43,10 @@ class Manager:
         self.watchdog_s = watchdog_s
         self.replaces = False
         """Whether another process serves the same ports. It may be stopped at ``READY=1``, so this one must serve by then."""
+        self.restarts_in_place = False
+        """The process stops only to execute itself again, so the manager must not hear of a stop."""
+        self.variables = {"NOTIFY_SOCKET": path, "WATCHDOG_USEC": str(round(watchdog_s * 1e6))} if path else {}
+        """The environment for that next run."""
         self._address = "\0" + path[1:] if path.startswith(ABSTRACT) else path
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) if path else None
         self._lock = threading.Lock()
@@ -106,7 +110,8 @@ class Manager:
         with self._lock:
             self._is_stopping = True
             self._start_is_over.set()
-            self._tell("STOPPING=1", "STATUS=Stopping")
+            if not self.restarts_in_place:
+                self._tell("STOPPING=1", "STATUS=Stopping")
 
     def alive(self) -> None:
         self._tell("WATCHDOG=1")

@@ -26,6 +26,8 @@ MAX_HEAD: Final = 1 << 20
 MAX_BODY: Final = 64 << 20
 """No more of a body is read or decompressed after this many bytes, because it may be endless. It is far above the size of real pages:
 a server logs errors if its client hangs up early."""
+MAX_PIECES: Final = 1 << 20
+"""The same limit for the chunks of a body, because each takes time however small it is."""
 CHUNK: Final = 65_536
 SHOWN: Final = 80
 """Bytes of an answer that is not HTTP in the error text."""
@@ -162,14 +164,15 @@ async def _read_body(reader: asyncio.StreamReader, response: Response, received:
         response.is_complete = response.status != 101  # after it, another protocol begins
         return
     sink = gunzip or response.tail
-    parser = httptools.HttpResponseParser(_Collector(response, sink))
+    collector = _Collector(response, sink)
+    parser = httptools.HttpResponseParser(collector)
     data = _strict_head(response.headers) + received
     try:
         while data:
             parser.feed_data(data)
             if gunzip is not None:
                 await gunzip.flush()
-            if response.is_complete or (limit is not None and sink.total > limit):
+            if response.is_complete or (limit is not None and (sink.total > limit or collector.pieces > MAX_PIECES)):
                 return
             data = await reader.read(CHUNK)
         response.is_complete = FRAMING.isdisjoint(response.headers)  # only a body without a length ends with the connection
@@ -207,18 +210,23 @@ def _malformed(received: bytes) -> ExchangeError:
 
 class _Gunzip:
     """Decompresses a body into ``tail``. Drops the rest after an error, and after ``MAX_BODY`` bytes of output: a kilobyte of gzip can hold
-    a megabyte. ``total`` counts the compressed bytes."""
+    a megabyte. A body that does not begin like gzip passes unchanged. ``total`` counts the compressed bytes."""
 
     def __init__(self, tail: Tail) -> None:
         self.total = 0
         self._tail = tail
         self._waiting = bytearray()
         self._member = zlib.decompressobj(zlib.MAX_WBITS | 16)
-        self._is_corrupt = False
+        self._is_corrupt = self._is_plain = False
 
     def write(self, data: bytes) -> None:
+        if not self.total:
+            self._is_plain = not data.startswith(b"\x1f")
         self.total += len(data)
-        self._waiting += data
+        if self._is_plain:
+            self._tail.write(data)
+        else:
+            self._waiting += data
 
     async def flush(self) -> None:
         """Decompresses what was written, one chunk in each turn of the event loop."""
@@ -244,9 +252,11 @@ class _Collector:
     def __init__(self, response: Response, sink: Tail | _Gunzip) -> None:
         self._response = response
         self._sink = sink
+        self.pieces = 0
 
     def on_body(self, body: bytes) -> None:
         if not self._response.is_complete:
+            self.pieces += 1
             self._sink.write(body)
 
     def on_message_complete(self) -> None:

@@ -3,7 +3,9 @@
 import json
 import shutil
 import signal
-from contextlib import ExitStack
+import socket
+from contextlib import ExitStack, suppress
+from dataclasses import replace
 
 import pytest
 
@@ -100,6 +102,29 @@ def test_gossip_gets_the_node_id_back_from_the_raft_log(site, tmp_path, spans_ho
     follows_checks(server, server)
     assert node_id(server) == former
     assert others == "start later" or server.api.get("/v1/kv/lock").json()[0]["Session"] == session
+    server.assert_alive()
+
+
+def test_a_supervised_gossip_takes_the_id_without_an_exit_because_its_directory_may_not_last(site, tmp_path):
+    server = apart(site, tmp_path, "server", "-server", "-bootstrap", spans_hosts=False)
+    server.start()
+    former, address = node_id(server), f"rostra-test-{free_port()}"
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(f"\0{address}")
+        manager.setblocking(False)
+        server.program = replace(server.program, environment={**server.program.environment, "NOTIFY_SOCKET": f"@{address}"})
+        lose_gossip(server)
+        heard = []
+
+        def is_ready_with_former_id():
+            has_id = (server.folder / "gossip/node-id").read_text().strip() == former
+            with suppress(BlockingIOError):
+                while True:
+                    heard.append((has_id, manager.recv(4096).decode()))
+            return any(has_id and "READY=1" in text for has_id, text in heard)
+
+        eventually(is_ready_with_former_id, SOON_S)
+    assert not any("STOPPING" in text for _, text in heard)
     server.assert_alive()
 
 

@@ -48,6 +48,7 @@ class NodeIdentity(Part):
         self._file = None if folder is None else folder / f"{loaded.settings.roles.run[0]}.identity"
         self.search = IdentitySearch(loaded, wiring, self._file)
         self._wiring = wiring
+        self._is_on_etcd = loaded.settings.etcd.is_on
         self._stored: NodeFacts | None = None
         self._writing = asyncio.Lock()
         self._checked_failures = -1
@@ -108,7 +109,9 @@ class NodeIdentity(Part):
         else:
             told, _ = await search.ask()
         survey = await search.survey(known, told)
-        decision = rules.while_running(search.setup, known, told, search.wrong.elapsed_s or 0, survey, is_confirmed=search.is_confirmed)
+        log_id = next((each.log_node_id for each in self._control.node.listed() if each.log_node_id), "")
+        wrong_for_s = search.wrong.elapsed_s or 0
+        decision = rules.while_running(search.setup, known, told, wrong_for_s, survey, is_confirmed=search.is_confirmed, log_id=log_id)
         if decision is Decision.ASK_AGAIN:
             search.wrong.start()
         elif decision is Decision.ACCEPT:
@@ -128,7 +131,7 @@ class NodeIdentity(Part):
                 log.warning("gossip is back, and describes the node differently: this process starts again")
 
     def _check_log(self) -> None:
-        if (engine := self._sources[2]) is None:
+        if (engine := self._sources[2]) is None or self._is_on_etcd:
             return
         held, pinned = cluster_tag(engine.view.cluster_id), self._facts.cluster
         if rules.clusters_differ(held, pinned):

@@ -51,6 +51,8 @@ class NodeFacts(Struct, frozen=True):
     """A Unix time at which gossip still had ``cluster``."""
     writer_id: str = ""
     """The process that has stored these facts, and so the last that used the directory."""
+    takes_log_id: bool = False
+    """Gossip takes the node ID of the Raft log, as it does since version 0.12."""
 
 
 class Address(enum.Enum):
@@ -116,7 +118,7 @@ def relation(setup: Setup, known: NodeFacts, told: NodeFacts) -> Relation:
 
 def with_id_of_log(setup: Setup, known: NodeFacts | None, told: NodeFacts) -> NodeFacts:
     """Raft knows a server by its ID. So a process with a Raft log keeps that, and gossip takes it from the process's report."""
-    if known is None or not known.has_log or relation(setup, known, told) is not Relation.NEW_ID:
+    if known is None or not (known.has_log and told.takes_log_id) or relation(setup, known, told) is not Relation.NEW_ID:
         return told
     return replace(told, identity=replace(told.identity, id=setup.configured.get("node_id", known.identity.id)))
 
@@ -133,9 +135,17 @@ def at_start(setup: Setup, last: NodeFacts | None, told: NodeFacts, wrong_for_s:
 
 
 def while_running(
-    setup: Setup, known: NodeFacts, told: NodeFacts, wrong_for_s: float, survey: Survey | None = None, *, is_confirmed: bool
+    setup: Setup,
+    known: NodeFacts,
+    told: NodeFacts,
+    wrong_for_s: float,
+    survey: Survey | None = None,
+    *,
+    is_confirmed: bool,
+    log_id: str = "",
 ) -> Decision:
-    """``known`` has the facts that the roles were built with. Once gossip has confirmed them, the process follows only its own node."""
+    """``known`` has the facts that the roles were built with. Once gossip has confirmed them, the process follows only its own node.
+    ``log_id`` is the node ID of the Raft log, as gossip lists it."""
     if (told.identity, told.enforces) == (known.identity, known.enforces) and not clusters_differ(told.cluster, known.cluster):
         return Decision.ACCEPT
     if not is_confirmed:
@@ -144,7 +154,8 @@ def while_running(
         case Relation.SAME:
             follows = True
         case Relation.NEW_ID:
-            follows = wrong_for_s >= STALE_NAME_S
+            is_final = (told.identity.id == log_id and setup.gossip is not Address.NAME) or wrong_for_s >= STALE_NAME_S
+            follows = is_final and (told.takes_log_id or not known.identity.server)
         case Relation.OTHER_CLUSTER:
             follows = at_start(setup, known, told, wrong_for_s, survey) is Decision.ACCEPT
         case Relation.OTHER_NODE:

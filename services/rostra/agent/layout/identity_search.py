@@ -37,7 +37,7 @@ from rostra.common.rpc.targets import UNIX, host_name
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, Unsupported
 from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
-from rostra.version import VERSION
+from rostra.version import VERSION, version_order
 
 log = logging.getLogger("rostra.agent")
 
@@ -151,7 +151,8 @@ class IdentitySearch:
         except Unsupported:  # the name leads to another role
             self._wiring.reconnect("gossip")
             raise
-        return NodeFacts(status.identity, cluster=status.pinned_cluster, joined_cluster=status.joined_cluster, seen_at_s=time.time())
+        told = NodeFacts(status.identity, cluster=status.pinned_cluster, joined_cluster=status.joined_cluster, seen_at_s=time.time())
+        return replace(told, takes_log_id=version_order(status.build) >= version_order("0.12"))
 
     async def ask(self) -> tuple[NodeFacts, Decision]:
         """Returns gossip's facts, and the decision on them. Raises ``RostraError`` if it does not respond, or its name may be stale."""

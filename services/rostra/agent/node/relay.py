@@ -145,7 +145,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         has_services: Callable[[bool], Awaitable[bool]] | None = None,
         has_full_gateway: bool = False,
         awaits_cluster: bool = False,
-        take_node_id: Callable[[str], Awaitable[None]] | None = None,
+        take_node_id: Callable[[str], None] | None = None,
     ) -> None:
         """``has_services`` returns whether the catalog has entries of this node that need local. Its argument says whether there is another
         sign of that role. It may raise ``RostraError``.
@@ -163,7 +163,9 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._must_store = asyncio.Event()
         may_have_forgotten_local = "local" in self._elsewhere and (not self._stored or FORGOTTEN in self._stored)
         self._awaits_full_gateway = may_have_forgotten_local and has_full_gateway
-        self._must_recall_local = may_have_forgotten_local and has_services is not None and folder is not None
+        # An operator who removes a role deletes only the file.
+        has_lost_folder = folder is not None and (FORGOTTEN in self._stored or not (folder / "gossip" / "lan.peers").exists())
+        self._must_recall_local = may_have_forgotten_local and has_lost_folder and has_services is not None
         """Until local reports or the catalog responds, it is unknown whether the node has had that role."""
         self._local_key = next((key for key in self._stored if key.startswith((BOOT, REACHED_AT))), "")
         """Where the last local process ran. Empty if that is unknown."""
@@ -378,7 +380,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                     if process.id in self._streams and process.state == ProcessState.DOWN.value:
                         self._part_with(process.id, process.reason)
                     if process.id in self._streams and process.log_node_id and self._take_node_id is not None:
-                        await self._take_node_id(process.log_node_id)
+                        self._take_node_id(process.log_node_id)
                 self._publish()
                 self._hosts.follow(self._roster.processes)
                 self._must_store.set()

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final
 
 from grpc import aio
 
-from rostra.common.disk_threads import on_disk
 from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.calls import answer_of
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unsupported
@@ -50,14 +49,11 @@ async def wait_while_replaced(gossip: aio.Channel, process: NodeProcess, lacks_c
         await asyncio.sleep(1)
 
 
-async def take_node_id(gossip: ProcessContext, node_id: str) -> None:
+def take_node_id(gossip: ProcessContext, node_id: str) -> None:
     """Restarts gossip with the node ID of the admitted Raft log, if it has another one. Raises ``RostraError`` if that is configured."""
     if node_id == gossip.identity.id:
         return
     if gossip.settings.identity.node_id:
         raise RostraError(f"node_id is configured as {gossip.identity.id}, but the Raft log belongs to {node_id}: set node_id to that")
     log.warning("the Raft log has another node ID: gossip restarts with it", extra={"was": gossip.identity.id, "is": node_id})
-    if gossip.folder is not None:
-        with suppress(OSError):  # the next start reports it
-            await on_disk(gossip.folder.keep_node_id, node_id)
     gossip.stop(f"-node-id={node_id}")

@@ -53,7 +53,7 @@ def run(arguments: Sequence[str]) -> int:
         line of its output. The queried agent explains its own responses, and lists what it could not register.
 
             rostra explain web
-            rostra explain v2.web.service.dc2.consul
+            rostra explain web.service.consul
 
         It takes the name of a service, or any DNS name in the agent's domains, and tests it with a query.
 

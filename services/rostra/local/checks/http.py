@@ -21,6 +21,7 @@ from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical
 
 MAX_REDIRECTS: Final = 10
+MAX_SHOWN_URL: Final = 256
 DEFAULT_HEADERS: Final = {"User-Agent": "Consul Health Check", "Accept": "text/plain, text/*, */*"}
 """The user agent is Consul's, because filters of access logs and rules of web servers compare the whole text."""
 PORTS: Final = {"http": 80, "https": 443}
@@ -76,7 +77,9 @@ class HttpCheck:
     @property
     def _failed_url(self) -> str:
         """The URL for an error. That of a redirect is a part of an answer, which a restricted check must not quote."""
-        return self._shown_url if self._dialer.is_restricted else shown_url(self._asked_url)
+        if self._dialer.is_restricted or self._asked_url == self._url:
+            return self._shown_url
+        return shown_url(self._asked_url).partition(";")[0][:MAX_SHOWN_URL]  # a session ID may follow a semicolon
 
     def _failed(self, why: str) -> Outcome:
         return critical(f'{self._method.capitalize()} "{self._failed_url}": {why}')
@@ -92,7 +95,7 @@ class HttpCheck:
             if "location" not in response.headers:
                 raise ExchangeError(f"{response.status} response missing Location header")
             self._asked_url = response.headers["location"]
-            url = urljoin(url, self._asked_url)
+            url = self._asked_url = urljoin(url, self._asked_url)
             if response.status not in (307, 308) and method != "HEAD":
                 method, body = "GET", b""
             response.head_done = False

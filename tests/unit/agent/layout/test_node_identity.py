@@ -21,6 +21,7 @@ from rostra.common.telemetry import troubles
 from rostra.errors import Conflict, RostraError, Unavailable
 from rostra.v1.gossip_pb2 import GetStatusResponse, ListMembersResponse
 from rostra.v1.processes_pb2 import GetListResponse, ReportResponse
+from rostra.version import VERSION
 from tests.support.virtual_time import in_virtual_time
 
 MACHINE = Machine("host", (InterfaceAddress("eth0", "10.0.0.7", 24),), "eth0")
@@ -37,7 +38,7 @@ def loaded(role, *flags):
 
 def status_of(name=NODE.name, address=NODE.address, cluster="ours"):
     node = {"name": name, "id": NODE.id, "datacenter": NODE.datacenter}
-    return GetStatusResponse(node=node, advertise_address=address, server=True, pinned_cluster=cluster)
+    return GetStatusResponse(node=node, advertise_address=address, server=True, pinned_cluster=cluster, build=VERSION)
 
 
 def stored_facts(file):
@@ -93,7 +94,7 @@ class Process:
                 (folder / "consensus").mkdir()
                 (folder / "consensus/log.mdb").touch()
         self.own = SimpleNamespace(id="this", link_failures=0, gossip_heard_at_s=0.0)
-        self.control = SimpleNamespace(node=SimpleNamespace(own=self.own), is_leaving=False)
+        self.control = SimpleNamespace(node=SimpleNamespace(own=self.own, listed=list), is_leaving=False)
         self.wiring = SimpleNamespace(
             unaddressed=lambda _: self.peer,
             channel=lambda _: self.peer,
@@ -128,7 +129,9 @@ async def test_a_process_stores_what_its_next_start_needs(tmp_path, role, server
     process = Process(tmp_path, role)
     await process.start(SimpleNamespace(set_by_api={"dns": "secret"}), SimpleNamespace(living=lambda: SERVERS))
     stored = stored_facts(process.file)
-    assert stored == NodeFacts(NODE, token_slots=("dns",), servers=servers, cluster="ours", seen_at_s=stored.seen_at_s, writer_id="this")
+    assert stored == NodeFacts(
+        NODE, token_slots=("dns",), servers=servers, cluster="ours", seen_at_s=stored.seen_at_s, writer_id="this", takes_log_id=True
+    )
     assert process.own.pinned_cluster() == "ours"
 
 
@@ -302,3 +305,10 @@ async def test_after_gossip_has_lost_its_id_only_a_process_with_a_log_keeps_the_
     assert await ends(running, 2 * STALE_NAME_S) is (engine is None)
     assert stored_facts(process.file).identity.id == (NODE.id if engine else "new")
     assert getattr(process.own, "log_node_id", "") == (NODE.id if engine else "")
+
+
+@in_virtual_time
+async def test_a_log_on_etcd_dictates_no_node_id(tmp_path):
+    process = Process(tmp_path, "consensus", "-consensus-engine=etcd", "-etcd-endpoint=etcd:2379")
+    await process.start(engine=SimpleNamespace(view=SimpleNamespace(cluster_id="ours")))
+    assert not hasattr(process.own, "log_node_id")

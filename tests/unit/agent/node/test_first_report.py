@@ -242,3 +242,12 @@ async def test_a_node_that_remembers_no_local_does_not_require_one_for_later_reg
         assert tags.tags == {}
         await asyncio.sleep(65)
         assert tags.tags == {}
+
+
+@in_virtual_time
+async def test_a_local_that_an_operator_has_removed_is_not_recalled_for_its_leftover_checks(directory, probing):
+    (directory / "gossip").mkdir()
+    (directory / "gossip/lan.peers").touch()
+    async with gossip(directory, has_services=Catalog(has_results=True).has_services) as (_, _, tags):
+        await asyncio.sleep(100)
+        assert tags.tags == {}

@@ -53,7 +53,15 @@ async def test_with_etcd_no_state_is_current_while_the_server_does_not_follow_th
         engine = (await cluster.leader()).consensus
         await asyncio.sleep(1)
         assert engine.needed_index == engine.view.commit_index
-        engine.watch_anew()
+        link = (await cluster.leader()).link
+        link.is_stuck = True
+        await asyncio.sleep(4)
         assert engine.needed_index > 2**62
+        link.is_stuck = False
         await asyncio.sleep(1)
         assert engine.needed_index == engine.view.commit_index
+
+        link.cut = True
+        engine.watch_anew()
+        await asyncio.sleep(30)
+        assert engine.needed_index == engine.view.commit_index, "the age is the time since etcd has answered"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gzip
+import itertools
 import socket
 import ssl
 import tracemalloc
@@ -75,10 +76,11 @@ async def test_gzip_is_asked_for_as_by_consul(definition: dict[str, Any], asked:
         (HELLO + HELLO, "hellohello"),
         (HELLO[:-6], "hello"),
         (HELLO + b"no gzip", "hello"),
-        (b"no gzip", ""),
+        (b"no gzip", "no gzip"),
+        (HELLO[:2] + b"no gzip", ""),
         (gzip.compress(b"x" * (3 * 65_536 - 3) + b"end"), "x" * 61 + "end"),
     ],
-    ids=["whole", "two members", "cut", "more", "corrupt", "long"],
+    ids=["whole", "two members", "cut", "more", "plain", "corrupt", "long"],
 )
 async def test_a_compressed_page_is_shown_as_text(body: bytes, shown: str) -> None:
     chunks = b"".join(b"1\r\n%c\r\n" % byte for byte in body) + b"0\r\n\r\n"
@@ -140,6 +142,24 @@ async def test_an_error_after_a_redirect_names_the_url_that_failed(server_tls: s
     with closed_port() as closed:
         for location in (f"http://127.0.0.1:{closed}/secret", "http://127.0.0.1:secret/"):
             assert "secret" not in await redirected(location, RESTRICTED)
+        assert "secret" not in await redirected(f"http://127.0.0.1:{closed}/login;jsessionid=secret")
+        assert len(await redirected(f"http://127.0.0.1:{closed}/{'x' * 9000}")) < 400
+    assert (await redirected("/loop")).startswith('Get "http://127.0.0.1:')
+
+
+@pytest.mark.ci
+async def test_an_endless_body_of_tiny_chunks_takes_limited_work(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def endless(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+        while True:
+            writer.write(b"1\r\nx\r\n" * 10_000)
+            await writer.drain()
+
+    pieces = itertools.count()
+    monkeypatch.setattr(http_exchange.Tail, "write", lambda *_: next(pieces))
+    async with serving(endless) as port:
+        assert (await check(port)).status is HealthStatus.PASSING
+    assert next(pieces) < 1.1 * 2**20
 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
