@@ -56,23 +56,37 @@ class Names:
             file.write("".join(f"{address:16}{name}\n" for name, address in self._addresses.items()))
 
 
+class Network:
+    """A network namespace on the engine's bridge."""
+
+    def __init__(self, name, number, address=""):
+        self.name, self.address = name, address or f"10.0.{number // 250}.{number % 250 + 1}"
+        mac = "02:42:" + ":".join(f"{int(part):02x}" for part in self.address.split("."))  # as Docker derives it
+        ip("netns", "add", name)
+        ip("link", "add", name, "type", "veth", "peer", "name", "eth0", "address", mac, "netns", name)
+        ip("link", "set", name, "master", "hub", "up")
+        for command in (f"addr add {self.address}/16 dev eth0", "link set eth0 up", "link set lo up"):
+            ip("-n", name, *command.split())
+
+    def remove(self):
+        ip("link", "del", self.name)
+
+
 class Container:
-    def __init__(self, engine, names, role, settings, volume=None, hostname="", program=None, address=""):
+    """Has its own network, unless it is given one, which then outlives it."""
+
+    def __init__(self, engine, names, role, settings, volume=None, hostname="", program=None, address="", network=None):
         number = next(engine.numbers)
         self.name, self.role, self.volume = f"{role}-c{number}", role, volume or new_volume()
-        self.address, self.hostname = address or f"10.0.{number // 250}.{number % 250 + 1}", hostname or self.name
+        self._owns_network = network is None
+        self._network = network or Network(self.name, number, address)
+        self.address, self.hostname = self._network.address, hostname or self.name
         self.starts = 0
         self._engine, self.log = engine, engine.logs / f"{self.name}.log"
-        mac = "02:42:" + ":".join(f"{int(part):02x}" for part in self.address.split("."))  # as Docker derives it
-        ip("netns", "add", self.name)
-        ip("link", "add", self.name, "type", "veth", "peer", "name", "eth0", "address", mac, "netns", self.name)
-        ip("link", "set", self.name, "master", "hub", "up")
-        for command in (f"addr add {self.address}/16 dev eth0", "link set eth0 up", "link set lo up"):
-            ip("-n", self.name, *command.split())
         program = program or prepared_rostra()
         own = {"HOSTNAME": self.hostname, "HOSTS": str(names.file), "ROSTRA_DATA_DIR": str(self.volume), "GRPC_DNS_RESOLVER": "native"}
         environment = {**program.environment, **settings, **own}
-        self._program = replace(program, environment=environment, namespace=self.name, module=f"{__package__}.entry")
+        self._program = replace(program, environment=environment, namespace=self._network.name, module=f"{__package__}.entry")
         self._earlier = ""
         engine.containers.append(self)
         self.start()
@@ -95,10 +109,11 @@ class Container:
         if self in self._engine.containers:
             self.stop(number)
             self._engine.containers.remove(self)
-            ip("link", "del", self.name)
+            if self._owns_network:
+                self._network.remove()
 
     def connect(self, *, is_connected):
-        ip("link", "set", self.name, *(("master", "hub") if is_connected else ("nomaster",)))
+        ip("link", "set", self._network.name, *(("master", "hub") if is_connected else ("nomaster",)))
 
     @contextmanager
     def frozen(self):
