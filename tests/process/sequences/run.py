@@ -12,7 +12,7 @@ from tests.support.waiting import NOT_YET, Stopwatch
 
 from ..operations.containers import Engine
 from . import losses
-from .losses import Harm
+from .losses import Harm, Loss
 from .node import Node
 from .plan import LAYOUTS, Access, Action, Step
 from .user import Client, Instances, Lock, Tokens, Violation
@@ -64,6 +64,7 @@ class Run:
         node.perform(step)
         if step.action is Action.REPLACE_TOKEN:
             self._do(self._tokens.replace_default, "the default token is replaced")
+            self._losses.discard(Loss.TOKEN_NOT_PERSISTED)
         elif step.action is Action.WAIT:
             self._observe(TIMERS_S)
         if node.state.down:
@@ -80,13 +81,13 @@ class Run:
         self._until(lambda: not self._node.out_of_service and self._is_status_passing(), "rostra status passes")
         self._until(self._is_in_catalog, "the agent, gossip and the catalog agree on the node's name and ID")
         if self._tokens:
-            self._until(self._tokens.adopt_default, "DNS and the gateway use the default token")
+            self._until(self._tokens.is_default_in_use, "DNS and the gateway use the default token")
             self._until(self._tokens.revoke_one, "a deleted token is rejected")
         self._replenish(registers_all=Harm.REGISTRATIONS_LOST in self._excused)
         self._do(self._instances.fail_one, "an instance fails")
         self._until(self._instances.are_exact, "the failed instance leaves DNS")
         self._do(self._lock.acquire, "the node holds a lock")
-        self._losses.clear()
+        self._losses &= {Loss.TOKEN_NOT_PERSISTED}  # it shows at the next start of each process
 
     def _replenish(self, *, registers_all):
         """A new instance is not in DNS until its first check."""
@@ -101,7 +102,7 @@ class Run:
         self._until(lambda: not self._is_status_passing(), f"rostra status fails, because {sorted(node.state.down)} is down")
         out = node.out_of_service
         delays = list(losses.while_out_of_service(out, node.layout, node.checker, has_waited=has_waited))
-        has_api = "gateway" not in out and losses.Loss.LAST_KNOWN_STATE not in delays
+        has_api = "gateway" not in out and Loss.LAST_KNOWN_STATE not in delays
         if has_api and self._tokens:
             self._until(self._tokens.revoke_one, "a deleted token is rejected")
         if has_api or not self._instances.needs_api_to_fail:

@@ -194,7 +194,7 @@ class Tokens:
                 raise Violation(f"{process} uses {used}, but the default token sees {self._default}")
 
     def create_configured(self):
-        self._configured = self._configured or self._create(self._node.configured_token)
+        self._configured = self._default = self._create(self._node.configured_token)
 
     def replace_default(self):
         self._default = None
@@ -203,13 +203,9 @@ class Tokens:
         self._own.put("agent/token/default", {"Token": secret})
         self._default = address
 
-    def adopt_default(self):
-        """Returns whether DNS and the gateway use the same token, which is then the one that they must keep."""
-        found = list(self._defaults_in_use().values())
-        assert found[0], found
-        assert all(each == found[0] for each in found), f"DNS and the gateway use different tokens: {found}"
-        [self._default] = found[0]
-        return True
+    def is_default_in_use(self):
+        """``verify`` checks which token it is."""
+        return all(self._defaults_in_use().values())
 
     def revoke_one(self):
         """Deletes the token that the gateway has seen before the step, and creates the next. Returns whether that is done."""
