@@ -72,12 +72,20 @@ class Registration:
             id=f"{identity}:heartbeat", name="Heartbeat of the process", ttl=self.ttl, status="passing", deregister_after=DEREGISTER_AFTER_S
         )
         address = self.service.address or _address([host for host, number in places or () if number == port])
-        return replace(self.service, id=identity, port=port, address=address, checks=(heartbeat, *self.service.checks))
+        copies = [replace(check, id=f"{identity}:check:{check.id}") for check in self.service.checks if _needs_copy(check)]
+        return replace(self.service, id=identity, port=port, address=address, checks=(heartbeat, *self.service.checks, *copies))
 
 
 def places(names: Iterable[Any]) -> set[Place]:
     """Those of TCP: the name of a unix socket is a string."""
     return {(name[0].partition("%")[0], name[1]) for name in names if isinstance(name, tuple)}
+
+
+def _needs_copy(check: Check) -> bool:
+    """The next registration on the node takes a check with a fixed ID. The ID must stay, because sessions and alerts may name it. A copy of
+    a TTL check would get no reports."""
+    has_ttl = any(value for name, value in check.to_json().items() if name.upper() == "TTL")
+    return bool(check.id) and not has_ttl
 
 
 def _only_port(places: Collection[Place] | None) -> int:
