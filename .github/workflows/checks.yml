@@ -73,8 +73,8 @@ jobs:
         # Each night, this job and "pythons" run every stage of .ci/run full except "newest", and new seeds.
         stage: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "operations", "process", "interop",
-          "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all", "seeds"]'
+          && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "operations", "sequences", "process",
+          "interop", "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all", "seeds"]'
           || '["static", "site", "quick", "unit", "samples", "released"]') }}
     steps:
       - uses: actions/checkout@v4

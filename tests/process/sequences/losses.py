@@ -42,7 +42,9 @@ class Loss(enum.Enum):
     )
     GOSSIP_DOWN = Statement(Harm.NODE_CRITICAL, "processes.md", "Same as one server. The node becomes critical")
     RENAMED = Statement(Harm.NODE_CRITICAL, "agent-lifecycle.md", "Renaming a node invalidates its sessions")
-    NEW_NODE_ID = Statement(Harm.NODE_CRITICAL, "processes.md", "gossip gets a new ID if it loses its directory")
+    NEW_NODE_ID = Statement(
+        Harm.NODE_CRITICAL, "processes.md", "Until then, check results may not reach the catalog. The node loses its sessions"
+    )
     REGISTRATIONS = Statement(
         Harm.REGISTRATIONS_LOST | Harm.HEALTHY_INSTANCE_MISSING,
         "processes.md",
@@ -53,10 +55,16 @@ class Loss(enum.Enum):
         "processes.md",
         "Gossip keeps the token across its own restart only with `acl.enable_token_persistence`",
     )
+    TOKEN_UNKNOWN = Statement(
+        Harm.FORMER_DEFAULT_TOKEN,
+        "processes.md",
+        "A process cannot know that if it has no `ROLE.identity` file, or was down during the change: it then uses the former token",
+    )
 
 
-def caused_by_step(step, layout, checker):
-    """Yields the losses that may show until the node is whole again."""
+def caused_by_step(step, state, checker):
+    """Yields the losses that may show until the node is whole again. ``state`` is the one before the step."""
+    layout = state.layout
     hits_gossip = step.process in ("gossip", NODE)
     if hits_gossip and step.action in (Action.START, Action.RESTART, Action.EMPTY, Action.RENAME):
         yield Loss.TOKEN_NOT_PERSISTED
@@ -67,6 +75,8 @@ def caused_by_step(step, layout, checker):
             yield Loss.NEW_NODE_ID
         if step.process in (checker, NODE):
             yield Loss.REGISTRATIONS
+        if step.process in ("dns", "gateway") and "gossip" in state.down:
+            yield Loss.TOKEN_UNKNOWN
 
 
 def caused_by_outages(lasted_s, layout, checker):

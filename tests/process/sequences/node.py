@@ -12,7 +12,7 @@ from tests.support.waiting import Stopwatch
 from ..harness import etcd
 from ..harness.program import prepared_rostra
 from ..operations.containers import OUTSIDE, Container, Names, Network, new_volume
-from .plan import NODE, Access, Action, Local, State
+from .plan import NODE, Access, Action, Local, State, Step
 
 NAME_PREFIX = "host-"
 LOCAL_PORT = 8515
@@ -49,7 +49,9 @@ class Node:
         self._outages = {}
         """For each process that was stopped and does not serve again yet, the time since then."""
         self._cluster_settings = COMMON | self._prepare_access() | self._prepare_storage()
-        self.others = [self._start_other_server(number + 1) for number in range(layout.other_servers)]
+        self.others = []
+        for number in range(1, layout.other_servers + 1):
+            self.others.append(self._start_other_server(number))
         for process in layout.processes:
             self._start(process)
 
@@ -71,6 +73,8 @@ class Node:
 
     def perform(self, step):
         processes = self.layout.processes if step.process == NODE else [step.process]
+        if step == Step(Action.ADD_LOCAL, "local") and not self.layout.shares_directory and "gateway" not in self.state.down:
+            processes.append("gateway")  # it needs -local
         self.state = self.state.after(step)
         if step.action in (Action.REPLACE_TOKEN, Action.WAIT):
             return
@@ -130,11 +134,9 @@ class Node:
 
     def _settings(self, process):
         """All processes share one configuration, except for the port of ``local``."""
-        layout, settings = self.layout, dict(self._cluster_settings)
+        layout, settings = self.layout, self._cluster_settings | self._join_settings()
         if layout.is_server:
             settings["ROSTRA_BOOTSTRAP_EXPECT"] = str(1 + layout.other_servers)
-        if self.others:
-            settings["ROSTRA_RETRY_JOIN"] = ",".join(each.address for each in self.others)
         if layout.access is not Access.OPEN:
             settings["ROSTRA_ACL_TOKENS_DEFAULT"] = self.configured_token
         if layout.local is Local.FULL_GATEWAY:
@@ -148,8 +150,11 @@ class Node:
                 settings["ROSTRA_UPSTREAMS_LOCAL"] = f"local:{LOCAL_PORT}"
         return settings
 
+    def _join_settings(self):
+        return {"ROSTRA_RETRY_JOIN": ",".join(each.address for each in self.others)} if self.others else {}
+
     def _start_other_server(self, number):
-        settings = self._cluster_settings | {"ROSTRA_SERVER": "true"}
+        settings = self._cluster_settings | self._join_settings() | {"ROSTRA_SERVER": "true"}
         settings["ROSTRA_BOOTSTRAP_EXPECT"] = str(self.layout.other_servers + self.layout.is_server)
         if self.admin_token:
             settings["ROSTRA_ACL_TOKENS_DNS"] = self.admin_token

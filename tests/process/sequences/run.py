@@ -60,7 +60,7 @@ class Run:
     def play(self, step):
         node = self._node
         self.note(step)
-        self._permit(losses.caused_by_step(step, node.layout, node.checker))
+        self._permit(losses.caused_by_step(step, node.state, node.checker))
         node.perform(step)
         if step.action is Action.REPLACE_TOKEN:
             self._do(self._tokens.replace_default, "the default token is replaced")

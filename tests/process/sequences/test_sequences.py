@@ -15,7 +15,23 @@ from .plan import LAYOUTS, generate
 pytestmark = MARKS
 
 LENGTH = 12
-DEFAULT_SEEDS = dict.fromkeys(LAYOUTS, 1)
+DEFAULT_SEEDS = {
+    "server-shared": 189,
+    "server-shared-full": 164,
+    "server-shared-bare": 140,
+    "server-hosts": 136,
+    "server-hosts-full": 82,
+    "server-hosts-bare": 89,
+    "server-hosts-three": 28,
+    "server-hosts-secure": 29,
+    "server-hosts-etcd": 101,
+    "client-shared": 110,
+    "client-shared-bare": 26,
+    "client-hosts": 114,
+    "client-hosts-full": 12,
+    "client-hosts-bare": 48,
+}
+"""Each gives a sequence with one wait. Together they have many different steps, with different processes down."""
 
 
 def sequences():
