@@ -20,6 +20,7 @@ class Harm(enum.Flag):
     FAILED_INSTANCE_STAYS = enum.auto()
     REGISTRATIONS_LOST = enum.auto()
     FORMER_DEFAULT_TOKEN = enum.auto()
+    STATUS_MISSES_DNS = enum.auto()
     NODE_CRITICAL = LOCK_RELEASED | HEALTHY_INSTANCE_MISSING
 
 
@@ -35,6 +36,9 @@ class Statement:
 class Loss(enum.Enum):
     LAST_KNOWN_STATE = Statement(Harm.FAILED_INSTANCE_STAYS, "processes.md", "DNS and `stale` reads return the last known state")
     CHECKS_PAUSED = Statement(Harm.FAILED_INSTANCE_STAYS, "processes.md", "The node's health checks do not run while `local` is down")
+    NO_WITNESS = Statement(
+        Harm.FAILED_INSTANCE_STAYS, "processes.md", "If gossip is down too, only another server can mark the node critical"
+    )
     LOCAL_DOWN = Statement(
         Harm.NODE_CRITICAL,
         "processes.md",
@@ -49,6 +53,9 @@ class Loss(enum.Enum):
         Harm.REGISTRATIONS_LOST | Harm.HEALTHY_INSTANCE_MISSING,
         "processes.md",
         "Services that were registered over its API must register again",
+    )
+    ROLE_FORGOTTEN = Statement(
+        Harm.STATUS_MISSES_DNS, "processes.md", "To remove a role permanently, stop both the role and gossip, then delete that file"
     )
     TOKEN_NOT_PERSISTED = Statement(
         Harm.FORMER_DEFAULT_TOKEN,
@@ -73,6 +80,8 @@ def caused_by_step(step, state, checker):
     if step.action is Action.EMPTY:
         if hits_gossip and (layout.shares_directory or not layout.is_server):
             yield Loss.NEW_NODE_ID
+        if step.process == "gossip" and "dns" in state.down:
+            yield Loss.ROLE_FORGOTTEN
         if step.process in (checker, NODE):
             yield Loss.REGISTRATIONS
         if step.process in ("dns", "gateway") and "gossip" in state.down:
@@ -94,3 +103,5 @@ def while_out_of_service(processes, layout, checker, *, has_waited):
         yield Loss.LAST_KNOWN_STATE
     if checker in processes and not has_waited:
         yield Loss.CHECKS_PAUSED
+    if processes >= {checker, "gossip"} and not layout.other_servers:
+        yield Loss.NO_WITNESS

@@ -99,7 +99,8 @@ class Run:
     def _check_outage(self, *, has_waited):
         node = self._node
         self._observe(START_S + extra_s(1), unless=lambda: node.out_of_service == node.state.down)
-        self._until(lambda: not self._is_status_passing(), f"rostra status fails, because {sorted(node.state.down)} is down")
+        if node.state.down != {"dns"} or Harm.STATUS_MISSES_DNS not in self._excused:
+            self._until(lambda: not self._is_status_passing(), f"rostra status fails, because {sorted(node.state.down)} is down")
         out = node.out_of_service
         delays = list(losses.while_out_of_service(out, node.layout, node.checker, has_waited=has_waited))
         has_api = "gateway" not in out and Loss.LAST_KNOWN_STATE not in delays
@@ -107,7 +108,7 @@ class Run:
             self._until(self._tokens.revoke_one, "a deleted token is rejected")
         if has_api or not self._instances.needs_api_to_fail:
             self._do(self._instances.fail_one, "an instance fails")
-        if not delays:
+        if not any(Harm.FAILED_INSTANCE_STAYS in each.value.harm for each in delays):
             self._until(self._instances.have_failed_left, "the failed instances leave DNS")
 
     def _is_status_passing(self):
