@@ -7,6 +7,7 @@ import logging
 import random
 import time
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -91,6 +92,7 @@ from rostra.common.model.key_rules import check_value_sizes
 from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.model.links import MAX_OUTGOING_LINKS
 from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.common.model.troubles import DIVERGED, KINDS
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.messages import ASKED_CONTACT_S, REPORT_S
@@ -192,6 +194,9 @@ class CatalogRole:
         self._settings = settings
         self._connect = connect_elsewhere
         self._rng = rng or random.Random()
+        self._disagreement = ""
+        """Why the catalog is closed although its state is right: it lacks the acl block."""
+        self._has_diverged = False
         self._build_state_machine(hint)
         self._build_cluster()
         self._build_parts()
@@ -201,7 +206,7 @@ class CatalogRole:
 
     def _build_state_machine(self, hint: HintReader | None) -> None:
         consensus, hold_s, rng = self._consensus, self._settings.hold_s, self._rng
-        self.leadership = LeadershipWatch(consensus, time.monotonic, rng)
+        self.leadership = LeadershipWatch(consensus, lambda: self.driver.applied, time.monotonic, rng)
         self._links = ServerLinks(self._identity, self.leadership.configurations, self._connect)
         self.driver = CatalogDriver(
             consensus,
@@ -344,7 +349,7 @@ class CatalogRole:
             has_records=lambda: MANAGEMENT_POLICY in self.driver.state.store.access.policies,
             node_enforces=self._gossip_enforces,
             is_leader=lambda: self.leadership.current.is_leader,
-            close=self._close,
+            close=self._disagree,
             configurations=self.leadership.configurations,
         )
         self.agreement = ServerAgreement(self._identity, self._consensus, self._connect, around, observer=self._settings.observer)
@@ -401,7 +406,7 @@ class CatalogRole:
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        forget = self.leadership.listen(self.stream_servicer.tell_contact)
+        forget = self.leadership.listen(self._leader_changed)
         metrics.show_state(
             self._identity.datacenter,
             lambda: self.driver.state.store if self.ready else None,
@@ -411,6 +416,7 @@ class CatalogRole:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self.driver.run(), name="catalog: log")
                 tasks.create_task(self.leadership.run(), name="catalog: leadership")
+                tasks.create_task(self.leadership.report_catching_up(self.stream_servicer.tell_contact), name="catalog: new leaders")
                 tasks.create_task(self.writes.run(), name="catalog: writes")
                 tasks.create_task(self._authors.run(), name="catalog: authors")
                 tasks.create_task(self.reads.run(), name="catalog: reads")
@@ -479,6 +485,7 @@ class CatalogRole:
 
     async def _tick(self) -> None:
         while True:
+            self._follow_divergence()
             self.stream_servicer.tell_due()
             self.driver.publications.sweep(time.monotonic())
             self._parts.tokens.sweep(time.monotonic())
@@ -502,8 +509,17 @@ class CatalogRole:
 
     async def _back_up(self) -> None:
         node, settings = self._identity.name, self._settings.backups
+        announcing = partial(
+            announce,
+            node,
+            self.members,
+            self._gossip,
+            cluster_id=lambda: self.driver.cluster_id,
+            seal_to=self._settings.seal_to,
+            restored_id=self._restored_cluster,
+        )
         if settings is None:
-            await announce(node, self.members, self._gossip, lambda: None, lambda: self.driver.cluster_id, self._settings.seal_to)
+            await announcing(lambda: None)
             return
         from rostra.catalog.backup.schedule import BackupSchedule  # only a server with backups pays for it
 
@@ -514,9 +530,12 @@ class CatalogRole:
             self.admissions.may_await_restore = schedule.may_await_restore
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(schedule.run(lambda: self.ready and bool(self.driver.cluster_id)), name="catalog: backups")
-            await announce(
-                node, self.members, self._gossip, lambda: schedule.report, lambda: self.driver.cluster_id, self._settings.seal_to
-            )
+            await announcing(lambda: schedule.report)
+
+    def _restored_cluster(self) -> str:
+        """The ID of the lost secure cluster whose members this one has restored last; empty if there is none."""
+        secrets = self.driver.state.store.access.heritage
+        return secrets.ancestors[-1] if secrets is not None and secrets.ancestors else ""
 
     async def _report_links(self) -> None:
         while not self.driver.is_caught_up(self.leadership.commit_index):  # the rest of the log may remove a link
@@ -547,10 +566,30 @@ class CatalogRole:
         if self.agreement is not None:
             self.agreement.decide()
 
-    def _close(self, refusal: str) -> None:
+    def _disagree(self, reason: str) -> None:
+        self._disagreement = reason
+        self._close()
+
+    def _follow_divergence(self) -> None:
+        """Closes the catalog while its state has entries that the cluster has lost. A restart of consensus alone does not open it."""
+        current = self.leadership.current
+        is_confirmed = bool(current.leader) and self.driver.attached
+        has_diverged = current.has_diverged or (self._has_diverged and not is_confirmed)
+        if has_diverged != self._has_diverged:
+            self._has_diverged = has_diverged
+            self._close()
+
+    def _close(self) -> None:
+        refusal, kind = self._disagreement, KINDS[DIVERGED]
+        if self._has_diverged:
+            refusal = f"server {self._identity.name} refuses requests. {kind.text} {kind.advice}".removesuffix(".")
         self.access.close(refusal)
         if refusal:
             self.stream_servicer.end_watches(NotServed(refusal))
+
+    def _leader_changed(self) -> None:
+        self._follow_divergence()
+        self.stream_servicer.tell_contact()
 
     async def _catch_up(self) -> None:
         await self.reads.wait_until_fresh(Consistency.DEFAULT)

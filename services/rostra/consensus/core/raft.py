@@ -107,10 +107,14 @@ class Core:
         self.role = Role.FOLLOWER
         self.leader: PeerId | None = None
         self.leader_contact_at = -math.inf
+        self._announced_index = 0
+        """The leader's ``needed_index`` at the last contact."""
         self.dropped = 0
         """The number of ignored messages: for another cluster or store, or with entries that do not fit together."""
         self.cannot_write = False
         """Whether the disk is full. The driver sets it, and the answers to the leader tell it."""
+        self.has_diverged = False
+        """Whether the leader lacks entries that are committed here. It ends when a leader has all of them."""
         self.holds_back_s = 0.0
         """An election starts so much later. The driver sets it while this server makes no progress, so that another one wins."""
 
@@ -186,6 +190,11 @@ class Core:
     def deliverable_index(self) -> int:
         """The last index that is committed and on this server's disk. So the state machine is never ahead of the log on the same server."""
         return min(self.commit_index, self.log.stable_index)
+
+    @property
+    def needed_index(self) -> int:
+        """No entry after this index was committed at the last contact with the leader. A follower may not have the entry yet."""
+        return max(self.commit_index, self._term_start_index if self.role is Role.LEADER else self._announced_index)
 
     @property
     def deadline(self) -> float:
@@ -901,6 +910,8 @@ class Core:
         promise_s = self._hear_leader(request.sender, now)
         self._held_grant.stated(request.term, request.round, request.grant, now)
         self._common_level = request.common_level
+        # Heartbeats of a leader up to version 0.11 announce only what this server has acknowledged. Its appends announce more.
+        self._announced_index = request.needed_index or max(self._announced_index, request.commit_index, previous + len(entries))
         self.wall.heard(request.sender, request.clock_ms, now)
         if entries and self.log.unstable_bytes > self.options.max_unstable_bytes:
             return  # The disk is too slow. Dropping the append is safe, since the leader repeats it.
@@ -913,6 +924,7 @@ class Core:
             if request.round != NO_ANSWER:
                 self._reject_append(request, promise_s)
             return
+        self.has_diverged &= previous < self.commit_index
         last_new = previous + len(entries)
         if entries and (last_new > self.log.last_index or self.log.term(last_new) != entries[-1].term):
             self._take_entries(entries, now)
@@ -943,6 +955,7 @@ class Core:
         own = self.log.term(index)
         is_possible = term <= self.log.base_term if own is None else term == own
         if not is_possible:
+            self.has_diverged = True
             raise messages.Contradiction(
                 "the leader lacks entries that this server has committed, as after a recovery with peers.json. Stop this server, move "
                 "its data away, and start it with an empty data directory"
@@ -1179,6 +1192,7 @@ class Core:
                 grant=self._grants.of(peer),
                 common_level=self._common_level,
                 clock_ms=self.wall.agreed_ms,
+                needed_index=self.needed_index,
             )
         )
         progress.sent(round_, previous + len(entries), size_of(entries), self.commit_index)
@@ -1202,6 +1216,7 @@ class Core:
                 grant=None if round_ == NO_ANSWER else self._grants.of(peer),
                 common_level=self._common_level,
                 clock_ms=self.wall.agreed_ms,
+                needed_index=self.needed_index,
             )
         )
 

@@ -20,13 +20,13 @@ class WaitLog:
 
     def __init__(self, level: int) -> None:
         self._level = level
-        self._text = ""
+        self.text = ""
         self._repeat_at = 0.0
 
     def report(self, text: str) -> None:
         now = asyncio.get_running_loop().time()
-        if text != self._text or now >= self._repeat_at:
-            self._text, self._repeat_at = text, now + REPEAT_S
+        if text != self.text or now >= self._repeat_at:
+            self.text, self._repeat_at = text, now + REPEAT_S
             log.log(self._level, "%s", text)
 
 
@@ -35,6 +35,8 @@ def why_no_leader(configuration: Configuration, own: PeerId, alive: Collection[s
     voters = [member for member in configuration.members if member.id in configuration.voters]
     if not voters:
         return "waiting for the leader to send the log"
+    if own not in configuration.voters and (former := next((each.id for each in voters if each.id.store_id == own.store_id), None)):
+        return f"this Raft log belongs to node ID {former.node_id}: restart this node once with -node-id {former.node_id}"
     missing = sorted(each.node_name or each.id.node_id for each in voters if each.id != own and each.id.node_id not in alive)
     quorum = len(voters) // 2 + 1
     needs = f"an election needs {quorum} of {len(voters)} voters"
