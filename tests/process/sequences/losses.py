@@ -54,9 +54,7 @@ class Loss(enum.Enum):
         "processes.md",
         "Services that were registered over its API must register again",
     )
-    ROLE_FORGOTTEN = Statement(
-        Harm.STATUS_MISSES_DNS, "processes.md", "To remove a role permanently, stop both the role and gossip, then delete that file"
-    )
+    ROLE_FORGOTTEN = Statement(Harm.STATUS_MISSES_DNS, "processes.md", "so `rostra status` does not miss one that is down at that time")
     TOKEN_NOT_PERSISTED = Statement(
         Harm.FORMER_DEFAULT_TOKEN,
         "processes.md",
@@ -69,7 +67,7 @@ class Loss(enum.Enum):
     )
 
 
-def caused_by_step(step, state, checker):
+def caused_by_step(step, state, checker, *, was_renamed):
     """Yields the losses that may show until the node is whole again. ``state`` is the one before the step."""
     layout = state.layout
     hits_gossip = step.process in ("gossip", NODE)
@@ -78,7 +76,8 @@ def caused_by_step(step, state, checker):
     if hits_gossip and step.action is Action.RENAME and layout.access is not Access.SECURE:
         yield Loss.RENAMED
     if step.action is Action.EMPTY:
-        if hits_gossip and (layout.shares_directory or not layout.is_server):
+        has_no_source_of_id = was_renamed and layout.is_on_etcd and "consensus" in state.down
+        if hits_gossip and (layout.shares_directory or not layout.is_server or has_no_source_of_id):
             yield Loss.NEW_NODE_ID
         if step.process == "gossip" and "dns" in state.down:
             yield Loss.ROLE_FORGOTTEN

@@ -36,6 +36,7 @@ class Run:
 
     def __init__(self, engine, layout):
         self._node = node = Node(engine, layout)
+        self._first_name = node.name
         self._own = Client("the node", node.address, node.admin_token)
         others = [Client(each.hostname, lambda _, each=each: each.address, node.admin_token) for each in node.others[:1]]
         self._instances = Instances(node, self._own, [self._own, *others])
@@ -60,7 +61,7 @@ class Run:
     def play(self, step):
         node = self._node
         self.note(step)
-        self._permit(losses.caused_by_step(step, node.state, node.checker))
+        self._permit(losses.caused_by_step(step, node.state, node.checker, was_renamed=node.name != self._first_name))
         node.perform(step)
         if step.action is Action.REPLACE_TOKEN:
             self._do(self._tokens.replace_default, "the default token is replaced")
