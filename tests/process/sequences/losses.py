@@ -76,7 +76,7 @@ def caused_by_step(step, state, checker, *, was_renamed):
     if hits_gossip and step.action is Action.RENAME and layout.access is not Access.SECURE:
         yield Loss.RENAMED
     if step.action is Action.EMPTY:
-        has_no_source_of_id = was_renamed and layout.is_on_etcd and "consensus" in state.down
+        has_no_source_of_id = was_renamed and layout.is_on_etcd
         if hits_gossip and (layout.shares_directory or not layout.is_server or has_no_source_of_id):
             yield Loss.NEW_NODE_ID
         if step.process == "gossip" and "dns" in state.down:
