@@ -6,9 +6,8 @@ import asyncio
 import contextlib
 import logging
 import math
-import os
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from pathlib import Path
 from socket import gethostname
 from typing import Final
@@ -21,6 +20,7 @@ from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.layout import identity_rules as rules
 from rostra.agent.layout.identity_rules import Address, Decision, NodeFacts, Relation, Setup, Survey
+from rostra.agent.layout.missing_flags import ANSWER_S, WARN_S, advice_to_reach
 from rostra.agent.node.roster import listed_roles
 from rostra.agent.node.sole_roles import SOLE_ROLES, SUCCESSOR, require_role
 from rostra.agent.tokens import AgentTokens
@@ -41,12 +41,7 @@ from rostra.version import VERSION, version_order
 
 log = logging.getLogger("rostra.agent")
 
-ANSWER_S: Final = 1.0
 AGAIN_S: Final = 0.25
-WARN_S: Final = 30.0
-START_GOSSIP: Final = (
-    "start gossip; if it has another data directory, start it with -grpc-addr, and pass that address to this process as -gossip"
-)
 CHECK_NAME: Final = "check that this name is unique on the network"
 TO_ACCEPT_LOG: Final = f"To return to the cluster of this directory, {FORGET_CLUSTER}"
 
@@ -134,7 +129,7 @@ class IdentitySearch:
             if clock() - warned_at >= WARN_S:
                 warned_at = clock()
                 level = logging.INFO if warned_at - began < WARN_S else logging.WARNING  # gossip may only be slow to start
-                advice = CHECK_NAME if has_responded else advice_to_reach("gossip", self._settings, self._loaded.given) or START_GOSSIP
+                advice = CHECK_NAME if has_responded else advice_to_reach("gossip", self._loaded)
                 fields = {"advice": advice} if self._settings.roles.dev_dir else {**about, "advice": advice}
                 log.log(level, "waiting for gossip", extra=fields)
             await asyncio.sleep(AGAIN_S)
@@ -282,17 +277,6 @@ def setup_of(loaded: Loaded) -> Setup:
         has_node_key=bool(settings.admission.node_key),
         has_log_in_memory=settings.dev and "consensus" in settings.roles.run,
     )
-
-
-def advice_to_reach(role: str, settings: Settings, given: Collection[str]) -> str:
-    """Returns what to check if a service does not respond. It is empty if the user has not said where the service is."""
-    if directory := settings.roles.dev_dir:
-        return f"run rostra {role} -dev as the same user ({os.geteuid()}) and with the same TMPDIR, so that it uses {directory}"
-    if f"upstreams.{role}" not in given:
-        return ""
-    address = ",".join(getattr(settings.roles, role))
-    listens = "uses that socket's directory" if address.startswith("unix:") else "has a -grpc-addr that this host can reach (:: for IPv6)"
-    return f"nothing responds at {address}: check the address, and that {role} is running and {listens}"
 
 
 def described(facts: NodeFacts) -> str:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from rostra.agent.config import Loaded
 from rostra.agent.config.roles import NEEDS, WANTS
 from rostra.agent.context import ProcessContext
 from rostra.agent.housekeeping import next_round
-from rostra.agent.layout.identity_search import ANSWER_S, WARN_S, advice_to_reach
 from rostra.agent.node.node import Node
 from rostra.agent.node.roster import tcp_address
 from rostra.agent.vitals import PATIENCE_S
@@ -29,6 +30,9 @@ if TYPE_CHECKING:
     from rostra.views.hub import Hub
 
 log = logging.getLogger("rostra.agent")
+
+ANSWER_S: Final = 1.0
+WARN_S: Final = 30.0
 
 
 class MissingFlags(Part):
@@ -73,10 +77,7 @@ class MissingFlags(Part):
 
     def _how_to_reach(self, role: str) -> str:
         other = _running(self._node.listed()).get(role)
-        other = other if other is not None and other.has_started else None
-        if not (advice := advice_to_reach(role, self._process.settings, self._process.reloader.loaded.given)):
-            return _advice(role, other)
-        return f"{advice}. It reports the address {other.address}" if other is not None else advice
+        return advice_to_reach(role, self._process.reloader.loaded, other if other is not None and other.has_started else None)
 
     async def _seek(self, role: str) -> None:
         process = self._process
@@ -120,6 +121,19 @@ class MissingFlags(Part):
                 advice = "Check that gossip is running, and see the last line that begins with 'bootstrap is waiting'"
             level = logging.INFO if self._process.settings.server.voters_expected > 1 else logging.WARNING  # the others may start later
             log.log(level, "waiting for a cluster", extra={"advice": advice})
+
+
+def advice_to_reach(role: str, loaded: Loaded, other: NodeProcess | None = None) -> str:
+    """Returns what to check if a service does not respond. ``other`` is its process, if gossip lists one."""
+    roles, reported = loaded.settings.roles, "" if other is None else f". It reports the address {other.address}"
+    if roles.dev_dir:
+        same = f"as the same user ({os.geteuid()}) and with the same TMPDIR"
+        return f"run rostra {role} -dev {same}, so that it uses {roles.dev_dir}{reported}"
+    if f"upstreams.{role}" not in loaded.given:
+        return _advice(role, other)
+    address = ",".join(getattr(roles, role))
+    listens = "uses that socket's directory" if address.startswith("unix:") else "has a -grpc-addr that this host can reach (:: for IPv6)"
+    return f"nothing responds at {address}: check the address, and that {role} is running and {listens}{reported}"
 
 
 def _running(processes: Sequence[NodeProcess]) -> Mapping[str, NodeProcess]:

@@ -11,7 +11,7 @@ from grpc import aio
 from rostra.agent.config import Settings
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout.identity_rules import STALE_NAME_S
-from rostra.agent.layout.identity_search import ANSWER_S
+from rostra.agent.layout.missing_flags import ANSWER_S
 from rostra.agent.wiring import Wiring
 from rostra.common.model.identity import Identity
 from rostra.common.model.troubles import OWN_DIRECTORY

@@ -11,7 +11,8 @@ from rostra.agent.config import load
 from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.agent.layout.identity import NodeIdentity
 from rostra.agent.layout.identity_rules import FORGOTTEN_S, RESTART_S, STALE_NAME_S, WAIT_S, NodeFacts
-from rostra.agent.layout.identity_search import ANSWER_S, setup_of
+from rostra.agent.layout.identity_search import setup_of
+from rostra.agent.layout.missing_flags import ANSWER_S
 from rostra.agent.node.sole_roles import SUCCESSOR
 from rostra.agent.tokens import AgentTokens
 from rostra.common.model.identity import Identity
