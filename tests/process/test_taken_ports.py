@@ -85,3 +85,18 @@ def test_no_instance_is_in_dns_while_its_port_is_taken(tmp_path: Path, roles: tu
         eventually(lambda: node.run("explain", "consul").returncode == 0, SOON_S)
         assert_dns_answers(node)
         eventually(lambda: probe(ready) == "ready", SOON_S)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("is_first_taken", [False, True])
+def test_dns_on_one_of_two_addresses_is_enough_for_all_but_status(tmp_path: Path, is_first_taken: bool) -> None:
+    with default_node(tmp_path) as (node, ready):
+        other = node.host.replace("127.84.", "127.85.")
+        addresses = f"{other} {node.host}" if is_first_taken else f"{node.host} {other}"
+        with occupy(other, 8600, socket.SOCK_DGRAM):
+            node.start(*node.flags, f'-hcl=addresses {{ dns = "{addresses}" }}')
+            eventually(lambda: probe(ready) == "ready", SOON_S)
+            eventually(lambda: node.run("explain", "consul").returncode == 0, SOON_S)
+            assert_dns_answers(node)
+            status = node.run("status")
+            assert (status.returncode, f"{other}:8600" in status.stdout) == (2, True), status

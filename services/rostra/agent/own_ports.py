@@ -12,6 +12,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.agent.config.addresses.machine import is_local, is_unspecified, this_machine
+from rostra.common.listening import bind_error
 from rostra.common.model.addresses import host_port
 
 DESCRIPTORS: Final = "/proc/self/fd"
@@ -81,27 +82,12 @@ def own_sockets() -> Iterator[socket.socket]:
 
 def is_in_use(port: Port) -> bool:
     """Whether some process has the port."""
-    return _bind_error(port) == errno.EADDRINUSE
+    return bind_error(port.host, port.number, port.kind) == errno.EADDRINUSE
 
 
 def _is_closed(port: Port) -> bool:
     """Whether the port could be bound again, or its address is gone. A lack of descriptors or of rights says nothing about it."""
-    return _bind_error(port) in (0, errno.EADDRNOTAVAIL)
-
-
-def _bind_error(port: Port) -> int | None:
-    """Returns the error number of an attempt to bind the port; 0 if it has succeeded."""
-    family = socket.AF_INET6 if ":" in port.host else socket.AF_INET
-    try:
-        with socket.socket(family, port.kind) as probe:
-            if port.kind is socket.SOCK_STREAM:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # only a listener stands in the way, not its old connections
-            if family is socket.AF_INET6:
-                probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-            probe.bind((port.host, port.number))
-    except OSError as error:
-        return error.errno
-    return 0
+    return bind_error(port.host, port.number, port.kind) in (0, errno.EADDRNOTAVAIL)
 
 
 def _has_network() -> bool | None:

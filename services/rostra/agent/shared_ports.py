@@ -52,6 +52,15 @@ class SharedPorts(Ports):
     def is_shared(self) -> bool:
         return any(self._ask(other, _ANY)[0] for other in self._others())
 
+    def is_served(self, name: str) -> bool:
+        for other in self._others():
+            serves, given = self._ask(other, name)
+            if given is not None:
+                given.close()
+            if serves:
+                return True
+        return False
+
     def open(self, name: str, bind: Callable[[], socket.socket]) -> socket.socket:
         with self._turn():
             found = next((given for other in self._others() if (given := self._ask(other, name)[1]) is not None), None)

@@ -77,7 +77,11 @@ class Ports:
     def port(self, door: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> socket.socket:
         """As ``bind_port``."""
         bind = partial(bind_port, door, address, port, kind, reuse_port=reuse_port)
-        return self.open(f"{door} {kind.name} {host_port(address, port)}", bind) if port else bind()
+        return self.open(_socket_name(door, address, port, kind), bind) if port else bind()
+
+    def is_free(self, door: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> bool:
+        """Whether ``port`` would succeed now."""
+        return bind_error(address, port, kind, reuse_port=reuse_port) == 0 or self.is_served(_socket_name(door, address, port, kind))
 
     def implied_port(
         self, door: str, addresses: Sequence[str], port: int, kind: socket.SocketKind, *, reuse_port: bool = False
@@ -104,12 +108,20 @@ class Ports:
         """For a socket that gRPC binds within the block. Gives whether another process of the role serves it."""
         return contextlib.nullcontext(False)
 
+    def is_served(self, name: str) -> bool:
+        """Whether another process of the role has the socket with this name."""
+        return False
+
     def is_shared(self) -> bool:
         """Whether another process of the role has sockets open now."""
         return False
 
 
 OWN_PORTS: Final = Ports()
+
+
+def _socket_name(door: str, address: str, port: int, kind: socket.SocketKind) -> str:
+    return f"{door} {kind.name} {host_port(address, port)}"
 
 
 def has_ipv6() -> bool:
@@ -152,6 +164,24 @@ def bind_port(
         raise refusal(door, host_port(address, port), error) from None
     made.setblocking(False)
     return made
+
+
+def bind_error(address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> int | None:
+    """Returns the error number of an attempt to bind the port; 0 if it has succeeded. The probe has the port only for microseconds. It
+    never listens, so on Linux it does not hinder a TCP server with ``SO_REUSEADDR`` even then."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    try:
+        with socket.socket(family, kind) as probe:
+            if kind is socket.SOCK_STREAM:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # only a listener stands in the way, not its old connections
+            if reuse_port:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            if family is socket.AF_INET6:
+                probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            probe.bind((address, port))
+    except OSError as error:
+        return error.errno
+    return 0
 
 
 def bind_path(door: str, path: str, ownership: Ownership) -> socket.socket:

@@ -15,9 +15,13 @@ from rostra.errors import AddressTaken, RostraError
 log = logging.getLogger("rostra.agent")
 
 AGAIN_S: Final = 1.0
+FREE_S: Final = 10.0
+"""A port must stay free for this long. Its owner may only be restarting."""
 KIND: Final = "port_closed"
 _AFTER_NAME: Final = ": cannot listen on "
 """Follows the listener's name in the errors of ``rostra.common.listening``."""
+_IN_PART: Final = "Another address is open. "
+"""Precedes the details of a listener that still serves clients."""
 
 Open: TypeAlias = Callable[[], Awaitable[None]]
 
@@ -27,13 +31,20 @@ class TakenPorts:
 
     def __init__(self) -> None:
         self._waiting: list[asyncio.Task[None]] = []
+        self._errors: set[str] = set()
+        self._has_open_port = False
 
-    def open_when_free(self, error: AddressTaken, open_port: Open) -> None:
-        """Calls ``open_port`` in the background until it raises no ``RostraError``."""
+    def open_when_free(self, error: AddressTaken, is_free: Callable[[], bool], open_port: Open) -> None:
+        """Calls ``open_port`` in the background once ``is_free`` has held for ``FREE_S``."""
         log.warning("%s; it stays closed until it is free", error)
-        advice = "It opens once it is free. Otherwise, set another in the ports block (-1 disables it)."
-        troubles.report(KIND, f"{error}. {advice}", source=str(error))
-        self._waiting.append(asyncio.create_task(_retry(open_port, str(error)), name="taken port"))
+        self._errors.add(str(error))
+        self._report()
+        self._waiting.append(asyncio.create_task(self._open(str(error), is_free, open_port), name="taken port"))
+
+    def note_open(self) -> None:
+        """Notes that the listener is open on an IP address."""
+        self._has_open_port = True
+        self._report()
 
     async def close(self) -> None:
         """Returns when no further port can open."""
@@ -43,16 +54,31 @@ class TakenPorts:
         if waiting:
             await asyncio.wait(waiting)
 
+    def _report(self) -> None:
+        advice = f"It opens after it has been free for {FREE_S:.0f} s. Or set another in the ports block (-1 disables it)."
+        for error in self._errors:
+            troubles.report(KIND, f"{_IN_PART if self._has_open_port else ''}{error}. {advice}", source=error)
+
+    async def _open(self, error: str, is_free: Callable[[], bool], open_port: Open) -> None:
+        while True:
+            with contextlib.suppress(RostraError, OSError):
+                await _stays_free(is_free)
+                await open_port()
+                break
+        self._errors.discard(error)
+        troubles.clear(KIND, source=error)
+        self.note_open()
+
 
 def taken_in(found: Iterable[Trouble]) -> list[str]:
-    """Returns the listeners that wait for their port according to these troubles, for example "DNS port"."""
-    return [each.details.partition(_AFTER_NAME)[0] for each in found if each.kind == KIND and _AFTER_NAME in each.details]
+    """Returns the listeners that are open on none of their IP addresses according to these troubles, for example "DNS port"."""
+    taken = (each.details for each in found if each.kind == KIND and _AFTER_NAME in each.details)
+    return [details.partition(_AFTER_NAME)[0] for details in taken if not details.startswith(_IN_PART)]
 
 
-async def _retry(open_port: Open, source: str) -> None:
-    while True:
+async def _stays_free(is_free: Callable[[], bool]) -> None:
+    """Counts probes instead of time, because a stalled process has not seen the port."""
+    free_probes = 0
+    while free_probes <= FREE_S / AGAIN_S:
         await asyncio.sleep(AGAIN_S)
-        with contextlib.suppress(RostraError, OSError):
-            await open_port()
-            troubles.clear(KIND, source=source)
-            return
+        free_probes = free_probes + 1 if is_free() else 0

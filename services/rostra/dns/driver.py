@@ -109,11 +109,17 @@ class Driver:
         except AddressTaken as error:
             if not settings.is_port_optional:
                 raise
-            self._taken.open_when_free(error, partial(self._listen_plain, address))
+            self._taken.open_when_free(error, partial(self._is_free, address), partial(self._listen_plain, address))
+        else:
+            self._taken.note_open()
         if settings.tls is not None:
             secure = self._ports.port("DNS over TLS port", address, settings.tls_port, socket.SOCK_STREAM, reuse_port=settings.shares_port)
             self.tls_endpoints += ((address, secure.getsockname()[1]),)
             self._add(secure, "DNS over TLS port", settings.tls)
+
+    def _is_free(self, address: str) -> bool:
+        settings, kinds = self._responder.settings, (socket.SOCK_STREAM, socket.SOCK_DGRAM)
+        return all(self._ports.is_free("DNS port", address, settings.port, kind, reuse_port=settings.shares_port) for kind in kinds)
 
     async def _listen_plain(self, address: str) -> None:
         settings = self._responder.settings

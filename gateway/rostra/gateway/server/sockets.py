@@ -73,7 +73,11 @@ class Sockets:
         except AddressTaken as error:
             if address.startswith(UNIX) or not self._settings.is_http_port_optional:
                 raise
-            self._taken.open_when_free(error, partial(self._listen, address))
+            is_free = partial(self._ports.is_free, "HTTP port", address, self._settings.http_port, socket.SOCK_STREAM)
+            self._taken.open_when_free(error, is_free, partial(self._listen, address))
+        else:
+            if not address.startswith(UNIX):
+                self._taken.note_open()
 
     async def _listen(self, address: str) -> None:
         self.addresses.append(self._bind("HTTP", address, self._settings.http_port))

@@ -1,8 +1,8 @@
 """The metrics port. If processes of one node have the same ``metrics_addr``, the first one listens there and answers for the whole node.
 
 ``/metrics`` has the text format of Prometheus. ``/health/live`` answers 200 while the event loop runs; it does not depend on a leader.
-``/health/ready`` answers 200 if every role is ready and no HTTP or DNS port is taken, otherwise 503 with their names. With
-``?voter``, the consensus among them also needs its vote. ``/health/connected`` also requires contact with a leader.
+``/health/ready`` answers 200 if every role is ready and neither the HTTP nor the DNS port is taken on all its addresses, otherwise 503 with
+their names. With ``?voter``, the consensus among them also needs its vote. ``/health/connected`` also requires contact with a leader.
 """
 
 from __future__ import annotations

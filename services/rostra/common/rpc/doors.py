@@ -78,7 +78,9 @@ class PortLimits(Struct, frozen=True):
 class LateOpener(Protocol):
     """``rostra.common.taken_ports.TakenPorts``."""
 
-    def open_when_free(self, error: AddressTaken, open_port: Callable[[], Awaitable[None]]) -> None: ...
+    def open_when_free(self, error: AddressTaken, is_free: Callable[[], bool], open_port: Callable[[], Awaitable[None]]) -> None: ...
+
+    def note_open(self) -> None: ...
 
     async def close(self) -> None: ...
 
@@ -142,9 +144,11 @@ class Door:
             except AddressTaken as error:
                 if self._if_taken is None or address.startswith("unix:"):
                     raise
-                self._if_taken.open_when_free(error, partial(self._open_late, address))
+                self._if_taken.open_when_free(error, partial(self._is_free, address), partial(self._open_late, address))
             else:
                 self._open.append(address)
+                if self._if_taken is not None and not address.startswith("unix:"):
+                    self._if_taken.note_open()
         await server.start()
         for address in self._open:
             log.info("%s listening", self.name, extra={"address": address})
@@ -172,10 +176,15 @@ class Door:
                 if address.startswith("unix:"):
                     remove_closed_socket(address.removeprefix("unix:"))
 
+    def _is_free(self, address: str) -> bool:
+        try:
+            _refuse_taken_port(self.name, address)
+        except RostraError:
+            return self._ports.is_served(f"{self.name} {address}")
+        return True
+
     async def _open_late(self, address: str) -> None:
         with self._ports.beside_others(f"{self.name} {address}") as is_shared:
-            if not is_shared:  # a server for each attempt would be expensive
-                _refuse_taken_port(self.name, address)
             server = self._new_server()
             self._listen(server, address, is_shared=is_shared)
         self._servers.append(server)
