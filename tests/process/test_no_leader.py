@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -24,11 +25,16 @@ pytestmark = pytest.mark.process
 LAYOUTS = pytest.mark.parametrize("roles", [("agent",), ROLES], ids=["agent", "six processes"])
 
 
+def verdict(machine: Machine, subject: str) -> dict[str, str]:
+    (found,) = (each for each in json.loads(machine.run("status", "-format=json").stdout)["verdicts"] if each["subject"] == subject)
+    return dict(found)
+
+
 def says(machine: Machine, *parts: str) -> str:
     """Waits until the critical result about the servers has these parts, and returns its text and advice."""
 
     def has_them() -> str:
-        (found,) = (each for each in json.loads(machine.run("status", "-format=json").stdout)["verdicts"] if each["subject"] == "servers")
+        found = verdict(machine, "servers")
         said = f"{found['text']} {found['advice']}"
         assert found["state"] == "critical", found
         assert all(part in said for part in parts), said
@@ -92,7 +98,7 @@ def test_a_new_secure_cluster_names_the_missing_server_and_never_warns(tmp_path:
         one, two, three = secure_servers(site, "-bootstrap-expect=3")
         one.start(roles=roles).process.wait_for_line("listening", SOON_S)
         two.start()
-        says(one, "Found 2 of 3 servers: s1, s2.", f"Missing: {three.host}.", "Start 1 more server.")
+        says(one, "Found 2 of 3 servers.", f"Missing: {three.host}.", "start 1 more server.")
         assert "Run rostra status" in one.run("members").stderr
         # The line is repeated after 30 s, which is longer than the patience of every warning.
         eventually(lambda: two.output.count("found 2 of 3") > 1, 2 * SOON_S)
@@ -115,9 +121,17 @@ def test_secure_servers_start_together_without_a_warning_and_a_client_misses_the
         assert warnings(site) == []
 
         client = site.machine("client", f"-invite-file={tmp_path}/secrets/invite").start().serves()
+        admin, weak = site.token, json.loads(one.cli("acl", "token", "create", "-service-identity=web", "-format=json"))["SecretID"]
+        site.token = weak
+        eventually(lambda: "may not see" in verdict(client, "servers")["text"], SOON_S)
+        site.token = admin
+        eventually(lambda: verdict(client, "servers")["state"] == "passing", SOON_S)
         two.kill()
         three.pause()
-        says(client, "Missing: s2, s3.")
+        says(client, "Missing: s2, s3.", two.host)
+        for site.token in (weak, "99999999-1111-1111-1111-111111111111"):
+            said = says(client, "Alive: 1 of 3 servers. Needed: 2. Missing: s2, s3.")
+            assert not any(secret in said for secret in ("s1", two.host, three.host, "refused")), said
 
 
 def test_the_first_server_of_init_does_not_warn(tmp_path: Path) -> None:
@@ -139,11 +153,39 @@ def test_the_first_example_of_the_grpc_guide_works_in_a_secure_cluster(tmp_path:
 def test_an_open_cluster_that_waits_for_a_server_does_not_warn(tmp_path: Path) -> None:
     with servers_in(tmp_path) as site:
         one, two, three = site.machines
-        says(one.start(), "Found 1 of 3 servers: s1.", f"Missing: {two.lan}, {three.lan}.", "Start 2 more servers.")
+        says(one.start(), "Found 1 of 3 servers: s1.", f"Missing: {two.lan}, {three.lan}.", "start 2 more servers.")
         eventually(lambda: one.output.count("found 1 of 3") > 1, 2 * SOON_S)
         for server in (two.start(), three.start(), one):
             server.serves()
         assert warnings(site) == []
+
+
+@pytest.mark.timeout(300)
+@LAYOUTS
+def test_a_new_server_that_finds_no_other_is_never_in_sync_and_warns_after_a_minute(tmp_path: Path, roles: tuple[str, ...]) -> None:
+    with servers_in(tmp_path) as site:
+        one = site.machines[0]
+        one.start(*one.flags, '-hcl=service { name = "web" }', roles=roles)
+        says(one, "This node has found no cluster", "If a cluster exists")
+        assert verdict(one, "sync")["state"] == "unknown"
+        for expected in ("kind=stale_views", "kind=unsynced", "join failed", "catalog not in line yet"):
+            eventually(lambda: any(expected in line for line in warnings(site)), 2 * SOON_S, expected)  # noqa: B023
+        eventually(lambda: verdict(one, "sync")["state"] == "critical", SOON_S)
+
+
+@pytest.mark.parametrize("loses_log", [False, True])
+def test_a_former_member_is_never_silent(tmp_path: Path, loses_log: bool) -> None:
+    with started(servers_in(tmp_path)) as site:
+        site.wait_for_voters(3)
+        one, two, three = (each.serves() for each in site.machines)
+        eventually(lambda: json.loads((one.data / "gossip/lan.peers").read_text())["peers"]["cluster"], SOON_S)
+        for server in (one, two, three):
+            server.kill()
+        if loses_log:
+            shutil.rmtree(one.data / "consensus")
+        assert "[WARN]" in one.start().process.wait_for_line("join failed", SOON_S)
+        assert re.search(r"It has lasted 1\ds", one.process.wait_for_line("kind=stale_views", SOON_S))
+        one.process.wait_for_line("WARN.*catalog not in line yet", SOON_S)
 
 
 @pytest.mark.ci

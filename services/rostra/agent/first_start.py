@@ -1,10 +1,10 @@
-"""A new server waits for the other servers, and then for its own record. Neither is a fault, so neither may cause a warning."""
+"""A new server waits for the other servers, and then for its own record. Neither causes a warning during ``FIRST_START_S``."""
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Mapping
+from collections.abc import Coroutine, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -12,12 +12,15 @@ from rostra.agent.admission.outcomes import PATIENCE_S
 from rostra.agent.context import ProcessContext
 from rostra.agent.housekeeping import next_round
 from rostra.agent.upstream.elections import OWN, Elections, Outcome
+from rostra.agent.vitals import PATIENCE_S as LAG_PATIENCE_S
 from rostra.agent.vitals import Measure
 from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.disk_threads import on_disk
 from rostra.common.model.lag import Lag
-from rostra.common.model.servers import is_server, server_address
+from rostra.common.model.servers import FIRST_START_S, is_server, server_address
 from rostra.common.part import Part
 from rostra.errors import RostraError
+from rostra.gossip.storage import PoolStorage
 
 if TYPE_CHECKING:
     from rostra.views.hub import Hub
@@ -28,7 +31,7 @@ NEED_LEADER: Final = ("stale_views", "unsynced", "unreachable")
 
 
 class BootstrapWait(Part):
-    """Asks this server's consensus whether its bootstrap still lacks servers, until it has a cluster."""
+    """Asks this server's consensus whether its bootstrap still lacks servers."""
 
     name = "bootstrap wait"
 
@@ -38,19 +41,27 @@ class BootstrapWait(Part):
         self._last_seen_at = -math.inf
 
     def excusing(self, measures: Mapping[str, Measure]) -> dict[str, Measure]:
-        """Returns the measures, of which those that need a leader count from the end of the wait."""
+        """Returns the measures, of which those that need a leader become overdue only some time after the wait."""
         return {kind: self._excused(measure) if kind in NEED_LEADER else measure for kind, measure in measures.items()}
 
     async def run(self) -> None:
-        while True:
+        await self.follow()
+        await asyncio.Event().wait()  # a part that returns stops the process
+
+    async def follow(self) -> None:
+        """Returns when the server has a cluster, when consensus has not confirmed the wait for a while, or after ``FIRST_START_S``."""
+        if await on_disk(_was_in_cluster, self._process):
+            return
+        clock = asyncio.get_running_loop().time
+        started_at = clock()
+        while clock() < min(started_at + FIRST_START_S, max(started_at, self._last_seen_at) + LAG_PATIENCE_S):
             outcome = await self._ask()
             if not isinstance(outcome, RostraError):
                 if outcome.cluster_id:
-                    break
+                    return
                 if outcome.election.found_servers < outcome.election.expected_servers:
-                    self._last_seen_at = asyncio.get_running_loop().time()
+                    self._last_seen_at = clock()
             await next_round()
-        await asyncio.Event().wait()  # a part that returns stops the process
 
     async def _ask(self) -> Outcome:
         process = self._process
@@ -68,21 +79,37 @@ class BootstrapWait(Part):
     def _excused(self, measure: Measure) -> Measure:
         def excused() -> Lag | Mapping[str, Lag] | None:
             found = measure()
-            return Lag(max(found.since, self._last_seen_at), found.details) if isinstance(found, Lag) else found
+            if not isinstance(found, Lag) or asyncio.get_running_loop().time() - self._last_seen_at >= LAG_PATIENCE_S:
+                return found
+            return Lag(max(found.since, self._last_seen_at), found.details)
 
         return excused
 
 
+def _was_in_cluster(process: ProcessContext) -> bool:
+    """Whether gossip remembers a cluster. It does so even if the Raft log is lost."""
+    return process.path is not None and bool(PoolStorage(process.path / "gossip", "lan").load_peers().cluster)
+
+
 async def wait_until_writable(process: ProcessContext, hub: Hub) -> None:
-    """Returns when a server's first sync can succeed. Consensus and ``rostra.agent.vitals`` report a leader that stays missing."""
+    """Returns when a server's first sync can succeed, or when its failure deserves a warning."""
     settings = process.settings
     papers = AdmissionFolder(settings.server.data_dir).read_papers() if settings.admission.is_on else None
-    is_unrecorded = papers is not None and not papers.epoch
-    while (is_unrecorded or settings.server.voters_expected > 1) and not hub.contact.known_leader:  # noqa: ASYNC110
-        await asyncio.sleep(LOOK_S)
-    if papers is not None and is_unrecorded:
+    if papers is not None and not papers.epoch:
+        await _wait_for_leader(hub, asyncio.sleep(FIRST_START_S))
         with suppress(TimeoutError):  # the sync then logs the refusal
             await asyncio.wait_for(_wait_for_token(hub, papers.token), PATIENCE_S)
+    elif settings.server.voters_expected > 1:
+        await _wait_for_leader(hub, BootstrapWait(process).follow())
+
+
+async def _wait_for_leader(hub: Hub, limit: Coroutine[None, None, None]) -> None:
+    """Also returns when ``limit`` does."""
+    async with asyncio.TaskGroup() as tasks:
+        limiting = tasks.create_task(limit, name="first start")
+        while not (hub.contact.known_leader or limiting.done()):  # noqa: ASYNC110
+            await asyncio.sleep(LOOK_S)
+        limiting.cancel()
 
 
 async def _wait_for_token(hub: Hub, secret: str) -> None:

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.model.servers import FIRST_START_S
 from rostra.common.programs.look_ups import LookUp
 from rostra.errors import BadRequest, Unavailable
 from rostra.gossip.auto_join.finder import Finder
@@ -67,7 +68,7 @@ class RetryJoin(Struct, frozen=True):
     may_stay_alone: bool = False
     """This member is the only expected server, so addresses that all lead to itself are no failure."""
     awaits_others: bool = False
-    """The servers may start in any order, so a refused connection is no fault. Consensus reports the servers that stay missing."""
+    """The servers may start in any order, so a refused connection is no fault during ``FIRST_START_S``."""
 
 
 async def join_once(
@@ -103,6 +104,8 @@ async def join_persistently(
     """Retries until one address is joined, with exponential backoff up to ``interval_s``. Jitter prevents that a fleet that starts at the
     same time also retries at the same time. The short early intervals add attempts: they do not shorten the total time before giving up."""
     attempt, waited_s, pause_s = 0, 0.0, min(FIRST_RETRY_S, retry.interval_s)
+    clock = asyncio.get_running_loop().time
+    quiet_until = clock() + (FIRST_START_S if retry.awaits_others else 0.0)
     while True:
         attempt += 1
         problems = await join_once(retry.addresses, join, pool, rng)
@@ -115,7 +118,7 @@ async def join_persistently(
         pause = pause_s * rng.uniform(0.75, 1.25)
         is_expected = retry.may_stay_alone and all(each.endswith(ONLY_ITSELF) for each in problems.split("; "))
         level = logging.DEBUG if is_expected else logging.WARNING  # it keeps trying, because a name may get more addresses
-        if retry.awaits_others and all(each.endswith((ONLY_ITSELF, REFUSED)) for each in problems.split("; ")):
+        if clock() < quiet_until and all(each.endswith((ONLY_ITSELF, REFUSED)) for each in problems.split("; ")):
             level = logging.INFO
         _log.log(level, "join failed", extra={"pool": pool, "attempt": attempt, "retry_in_s": round(pause, 1), "error": problems})
         await sleep(pause)

@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.model.addresses import host_port
 from rostra.common.model.coordinates import Coordinate
@@ -506,7 +507,10 @@ class Pool:
         if self.stays_out and known.addresses and not (config.start_join or config.retry_join):
             advice = "Ctrl-C on a client agent is a leave too. To return, run rostra join, or restart with -rejoin."
             _log.warning("this node does not rejoin its former peers after rostra leave", extra={"pool": config.pool, "advice": advice})
-        search = DiscoverySettings(peers, config.start_join, config.retry_join, config.timing.reconnect_interval_s)
+        retry = config.retry_join
+        if retry is not None and (known.cluster or known.members):  # this is no first start
+            retry = replace(retry, awaits_others=False)
+        search = DiscoverySettings(peers, config.start_join, retry, config.timing.reconnect_interval_s)
         discovery = PoolDiscovery(config.pool, self.join, self, self._rng)
         await discovery.find(search)
         if self._belonging is not None:

@@ -9,7 +9,8 @@ import pytest
 
 from rostra.cli.commands.explain import _about_runs
 from rostra.common.listening import refusal
-from rostra.gossip.joining import ONLY_ITSELF, JoinResult, RetryJoin, join_persistently
+from rostra.gossip.joining import ONLY_ITSELF, REFUSED, JoinResult, RetryJoin, join_persistently
+from tests.support.virtual_time import in_virtual_time
 
 
 @pytest.mark.parametrize(
@@ -23,6 +24,19 @@ async def test_a_single_server_does_not_warn_about_finding_only_itself(caplog, m
 
     await join_persistently(RetryJoin(["a", "b"], may_stay_alone=may_stay_alone), join, "lan", random.Random(1), lambda _: asyncio.sleep(0))
     assert any(record.levelno >= logging.WARNING for record in caplog.records) == warns
+
+
+@in_virtual_time
+async def test_a_refused_join_of_a_new_server_is_a_warning_after_a_minute(caplog):
+    async def join(addresses):
+        return [JoinResult("a", REFUSED)]
+
+    joining = asyncio.create_task(join_persistently(RetryJoin(["a"], awaits_others=True), join, "lan", random.Random(1)))
+    await asyncio.sleep(59)
+    assert "WARNING" not in caplog.text
+    await asyncio.sleep(40)
+    assert "WARNING" in caplog.text
+    joining.cancel()
 
 
 def test_only_a_port_in_use_names_its_flag():

@@ -106,8 +106,9 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led
     }
 
 
-def by_consensus(election: Election, expired: Container[str], in_gossip: Sequence[Member]) -> Fields:
-    """The cluster without a leader, as its servers see it. It has the fields of ``by_gossip``, and ``election``."""
+def by_consensus(election: Election, expired: Container[str], in_gossip: Sequence[Member], *, shows_servers: bool = True) -> Fields:
+    """The cluster without a leader, as its servers see it. It has the fields of ``by_gossip``, and ``election``. Without
+    ``shows_servers``, it only counts the servers and names the missing ones."""
     members = {member.name: member for member in in_gossip}
     voters = sorted(election.voters, key=lambda voter: voter.name)
     rows = [_voter(voter, members.get(voter.name), is_expired=voter.name in expired) for voter in voters]
@@ -118,15 +119,16 @@ def by_consensus(election: Election, expired: Container[str], in_gossip: Sequenc
     else:
         needed, missing = election.expected, list(election.unjoined) if len(rows) < election.expected else []
         found = f"{len(rows)} of {_count(needed)}" if needed else _count(len(rows))
-        text = f"The cluster has not started yet, so nothing can be written. Found {found}: {', '.join(row['name'] for row in rows)}."
+        names = f": {', '.join(row['name'] for row in rows)}" if shows_servers else ""
+        text = f"This node has found no cluster, so it cannot write. Found {found}{names}."
     return {
         **by_gossip((), is_led=False, shows_servers=True),
         "needed": needed,
         "voters": len(rows),
         "expected_voters": election.expected,
         "text": f"{text} Missing: {', '.join(missing)}." if missing else text,
-        "reasons": _reasons(rows),
-        "servers": rows,
+        "reasons": _reasons(rows) if shows_servers else [],
+        "servers": rows if shows_servers else [],
         "election": {"has_cluster": election.has_cluster, "missing": missing},
     }
 

@@ -16,7 +16,6 @@ from rostra.common.model.servers import CLUSTER_TAG, are_on_etcd, is_server, may
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import NoPath, RostraError
 from rostra.gateway.api.base.remote_datacenters import no_path
-from rostra.gateway.api.base.rights import UNCHECKED
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console.certificates import certificates, expired_servers
 from rostra.gateway.console.cluster import by_autopilot, by_consensus, by_gossip, in_short, member_counts
@@ -81,8 +80,8 @@ class Situation(Subject):
         addresses = {each.name: server_address(each) for each in servers if each.name != self._settings.node_name}
         return split_processes(await self._role_reports.latest(addresses, refresh_s=ANSWER_S))
 
-    async def cluster_of(self, request: Request, members: Sequence[Member] | None) -> Fields:
-        """``cluster``, for a result of ``members``."""
+    async def cluster_of(self, request: Request, members: Sequence[Member] | None, *, names_missing: bool = False) -> Fields:
+        """``cluster``, for a result of ``members``. ``names_missing``: without a leader, any caller learns which voters are missing."""
         datacenter, hidden = self._lists.elsewhere(request), hidden_from(request, node="", operator="")
         is_link = bool(datacenter) and self._backends.datacenters.is_link(datacenter)
         may_see = "operator" not in hidden and not is_link
@@ -91,8 +90,8 @@ class Situation(Subject):
         expired = expired_servers(servers, time.time())
         if found is not None:
             cluster = by_autopilot(found, expired, servers)
-        elif not (datacenter or is_led) and (may_see or request.rights is UNCHECKED) and (election := await self._election(servers)):
-            cluster = by_consensus(election, expired, servers)
+        elif not (datacenter or is_led) and (may_see or names_missing) and (election := await self._election(servers)):
+            cluster = by_consensus(election, expired, servers, shows_servers=may_see)
         else:
             cluster = by_gossip(servers, expired, is_led=is_led, shows_servers=may_see)
         if is_link:
@@ -119,7 +118,6 @@ class Situation(Subject):
             return None
 
     async def _election(self, servers: Sequence[Member]) -> Election | None:
-        """A caller whose token cannot be checked may see it too: no token can be checked after a restart without a quorum."""
         ask = self._backends.election
         return None if ask is None or are_on_etcd(servers) else await ask(servers)
 

@@ -127,7 +127,8 @@ class Status(Subject):
         return None if pool is None else pool.encrypted
 
     async def _of_servers(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
-        cluster = await self._situation.cluster_of(request, await members)
+        # No token can be checked after a restart without a quorum, and a valid one must not show less than a made-up one.
+        cluster = await self._situation.cluster_of(request, await members, names_missing=True)
         has_consensus = any("consensus" in each.roles and "gossip" not in each.roles for each in self._backends.processes())
         return verdicts.of_servers(
             cluster, self._backends.unreached(), is_secure=self._settings.is_secure_cluster, has_consensus=has_consensus
@@ -173,7 +174,10 @@ class Status(Subject):
         elif not processes or not all(each.state.is_up for each in processes):
             lack = verdicts.unanswered("not all processes of this node report")
         may_see = partial(request.rights.caller.allows, Resource.NODE, Level.READ)
-        return of_troubles(Sight(self._settings.node_name, processes, visible(members or (), request), may_see, lack))
+        found = of_troubles(Sight(self._settings.node_name, processes, visible(members or (), request), may_see, lack))
+        if found["sync"].state is verdicts.State.PASSING:
+            found["sync"] = verdicts.of_first_sync(processes, is_caught_up=self._backends.reader.contact.caught_up) or found["sync"]
+        return found
 
     async def _of_certificates(self, request: Request, members: Awaitable[Sequence[Member] | None], hidden: Sequence[str]) -> Verdict:
         if (known := await members) is None:

@@ -131,10 +131,13 @@ def _to_elect(cluster: Fields) -> str:
     missing, absent = cluster["election"]["missing"], cluster["needed"] - cluster["voters"]
     if not cluster["election"]["has_cluster"]:
         if absent > 0:
-            return f"Start {absent} more server{'' if absent == 1 else 's'}. If all are running, check their -retry-join and gossip port."
+            return (
+                f"For a new cluster, start {absent} more server{'' if absent == 1 else 's'}. If a cluster exists, start its servers that "
+                "are down. If all are running, check -retry-join and the gossip port on each."
+            )
         if not cluster["needed"]:
             return "For a new cluster, restart the servers with -bootstrap-expect and their number. Otherwise, check -retry-join."
-        return "Fix the problem listed for each server."
+        return "Fix the problem listed for each server." if cluster["reasons"] else "Each server's log says why its bootstrap waits."
     if cluster["voters"] - len(missing) < cluster["needed"]:
         return (
             f"Start {', '.join(missing)} with the existing data directory. If a missing server is running, check its server port and "
@@ -160,6 +163,14 @@ def _with_role(reason: str) -> str:
     """Adds the role to those of autopilot's reasons that concern consensus without naming it."""
     is_silent = reason.partition(": ")[2].startswith(("it has not answered the leader", "no answer to the leader"))
     return f"{reason} (its consensus is down or partitioned)" if is_silent else reason
+
+
+def of_first_sync(processes: Sequence[NodeProcess], *, is_caught_up: bool) -> Verdict | None:
+    """The verdict ``sync`` before the first one; otherwise None. A lag becomes a trouble only after a while, so it is no evidence."""
+    waiting = (each.reason.partition(": ")[2].split(", ") for each in processes if each.state is ProcessState.WAITING)
+    if is_caught_up and not any("local" in parts for parts in waiting):
+        return None
+    return Verdict(State.UNKNOWN, "This node has not synced with a cluster yet.", "Fix the other problems first, then try again.")
 
 
 def of_services(processes: Sequence[NodeProcess]) -> Verdict:

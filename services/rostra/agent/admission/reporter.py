@@ -32,7 +32,7 @@ from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import BEGUN_ANEW, Heritage, epoch_of, issuer_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
-from rostra.common.model.servers import CLUSTER_TAG, EXPECT_TAG
+from rostra.common.model.servers import CLUSTER_TAG, EXPECT_TAG, FIRST_START_S
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.telemetry import troubles
 from rostra.errors import PermissionDenied, RostraError, Unavailable
@@ -104,6 +104,7 @@ class Reporter:
         """The time of the first refusal since the last answer."""
         self._unknown_authority = settings.admission.unknown_authority
         """The CA of the invitation or of ``cluster.json``, until a report has shown whether it is of this cluster."""
+        self._quiet_until = _now() + FIRST_START_S
         self._report_failures = Failures("this node cannot fetch its certificate and the secrets of the cluster")
         self._file_failures = Failures(NOT_RENEWED)
 
@@ -274,6 +275,8 @@ class Reporter:
             return False
         if isinstance(error, PermissionDenied):
             return not self._is_refused_for_long()
+        if _now() >= self._quiet_until:
+            return False
         servers = [each.tags for each in self._view.living]
         return any(EXPECT_TAG in tags for tags in servers) and not any(tags.get(CLUSTER_TAG) for tags in servers)
 

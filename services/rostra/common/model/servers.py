@@ -23,6 +23,8 @@ RESTORED_TAG: Final = "was"
 """On a server of a secure cluster: the ``CLUSTER_TAG`` of the lost cluster that it has restored last. Versions before 0.12 lack it."""
 EXPECT_TAG: Final = "expect"
 """The ``bootstrap_expect`` of a server, if that is more than 1."""
+FIRST_START_S: Final = 60.0
+"""For this long, a new server waits for the others without a warning. It cannot tell a late server from a wrong join address."""
 BOOTSTRAP_TAG: Final = "bootstrap"
 """On a server with ``bootstrap``, and since version 0.9 on one with a ``bootstrap_expect`` of 1."""
 DEV_JOIN_TAG: Final = "dev_join"

@@ -1,6 +1,9 @@
 """A new server is refused until it has stored its own record."""
 
+from types import SimpleNamespace
+
 from rostra.errors import PermissionDenied, Unavailable
+from tests.support.virtual_time import skip
 
 from .site import Site, new_file
 
@@ -24,3 +27,11 @@ async def test_the_first_refusal_after_a_long_wait_for_a_leader_is_no_warning(tm
         monkeypatch.setattr(f"rostra.agent.admission.{module}.PATIENCE_S", -1.0)
     await server.reporter.report()
     assert caplog.records[-1].reason is REFUSAL
+
+
+async def test_the_wait_for_the_bootstrap_is_silent_only_for_a_minute(tmp_path):
+    reporter = (await Site(tmp_path).server.begin(new_file())).reporter
+    reporter._view = SimpleNamespace(living=[SimpleNamespace(tags={"expect": "3"})])
+    assert reporter._is_founding(Unavailable("No cluster leader"))
+    await skip(61)
+    assert not reporter._is_founding(Unavailable("No cluster leader"))

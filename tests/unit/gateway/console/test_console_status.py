@@ -323,7 +323,7 @@ def voter(name, problem="", *, is_missing=False):
     [
         (Election((voter("s1"), voter("s2", "refused", is_missing=True))), "Alive: 1 of 2 servers. Needed: 2. Missing: s2.", "Start s2"),
         (Election((voter("s1"), voter("s2"), voter("s3", "refused", is_missing=True))), "s3: refused.", "Enough servers are running"),
-        (Election((voter("s1"),), False, 3, ("b", "c")), "Found 1 of 3 servers: s1. Missing: b, c.", "Start 2 more servers"),
+        (Election((voter("s1"),), False, 3, ("b", "c")), "Found 1 of 3 servers: s1. Missing: b, c.", "start 2 more servers"),
         (Election((voter("s2"), voter("s1", "they disagree")), False, 2, ("old",)), "s1, s2. s1: they disagree.", "Fix the problem"),
         (Election((voter("s1"),), False), "Found 1 server: s1.", "-bootstrap-expect"),
     ],
@@ -331,3 +331,24 @@ def voter(name, problem="", *, is_missing=False):
 def test_without_a_leader_consensus_counts_and_not_gossip(election, text, advice):
     verdict = verdicts.of_servers(seen(by_consensus(election, (), [member("s1")])), "No cluster leader")
     assert (verdict.state, text in verdict.text, advice in verdict.advice) == ("critical", True, True), verdict
+
+
+@pytest.mark.parametrize(
+    ("election", "text"),
+    [
+        (Election((voter("s1"), voter("s2", "refused", is_missing=True))), "Alive: 1 of 2 servers. Needed: 2. Missing: s2."),
+        (Election((voter("s1", "refused"),), False, 3, ("b", "c")), "Found 1 of 3 servers. Missing: b, c."),
+    ],
+)
+def test_without_operator_read_only_the_missing_voters_are_named(election, text):
+    cluster = by_consensus(election, ("s1",), [member("s1")], shows_servers=False)
+    assert cluster["text"].endswith(text)
+    assert not any(secret in str(cluster) for secret in ("s1", "8300", "refused"))
+
+
+@pytest.mark.parametrize(
+    ("is_caught_up", "waits_for", "is_unknown"), [(False, "dns", True), (True, "local, dns", True), (True, "dns", False)]
+)
+def test_sync_is_unknown_before_the_first_one(is_caught_up, waits_for, is_unknown):
+    processes = [replace(process("local", "waiting"), reason=f"not ready: {waits_for}")]
+    assert (verdicts.of_first_sync(processes, is_caught_up=is_caught_up) is not None) == is_unknown
