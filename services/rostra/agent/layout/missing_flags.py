@@ -19,6 +19,7 @@ from rostra.agent.vitals import PATIENCE_S
 from rostra.common.disk_threads import on_disk
 from rostra.common.model.addresses import reachable_ip, same_host
 from rostra.common.model.processes import ProcessState
+from rostra.common.model.servers import FIRST_START_S
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.health import is_serving
@@ -54,7 +55,7 @@ class MissingFlags(Part):
 
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
-        warn_at = clock() + PATIENCE_S
+        warn_at, quiet_until = clock() + PATIENCE_S, clock() + FIRST_START_S
         if self._process.wiring.is_here("consensus") and not self._process.identity.server:
             log.warning("this node is not a server", extra={"advice": "start its gossip process with -server"})
         announced: set[str] = set()
@@ -66,7 +67,7 @@ class MissingFlags(Part):
                     log.info("waiting for %s", role, extra={"advice": self._how_to_reach(role), "reason": self._sought[role]})
             if clock() >= warn_at:
                 warn_at = clock() + WARN_S
-                self._warn()
+                self._warn(is_early=clock() < quiet_until)
             await next_round()
         await asyncio.Event().wait()  # a part that returns stops the process
 
@@ -110,7 +111,7 @@ class MissingFlags(Part):
         is_raft_apart = not self._process.settings.etcd.is_on and not self._process.wiring.is_here("gossip")
         return is_raft_apart and self._engine is not None and not self._engine.view.cluster_id
 
-    def _warn(self) -> None:
+    def _warn(self, *, is_early: bool) -> None:
         for role in self._expected():
             log.warning("waiting for %s", role, extra={"reason": self._sought[role], "advice": self._how_to_reach(role)})
         if self._lacks_cluster():
@@ -119,8 +120,8 @@ class MissingFlags(Part):
             )
             if self._process.settings.server.voters_expected:
                 advice = "Check that gossip is running, and see the last line that begins with 'bootstrap is waiting'"
-            level = logging.INFO if self._process.settings.server.voters_expected > 1 else logging.WARNING  # the others may start later
-            log.log(level, "waiting for a cluster", extra={"advice": advice})
+            awaits_others = is_early and self._process.settings.server.voters_expected > 1
+            log.log(logging.INFO if awaits_others else logging.WARNING, "waiting for a cluster", extra={"advice": advice})
 
 
 def advice_to_reach(role: str, loaded: Loaded, other: NodeProcess | None = None) -> str:
