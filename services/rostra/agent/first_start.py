@@ -94,7 +94,7 @@ def _was_in_cluster(process: ProcessContext) -> bool:
 async def wait_until_writable(process: ProcessContext, hub: Hub) -> None:
     """Returns when a server's first sync can succeed, or when its failure deserves a warning."""
     settings = process.settings
-    papers = AdmissionFolder(settings.server.data_dir).read_papers() if settings.admission.is_on else None
+    papers = await on_disk(AdmissionFolder(settings.server.data_dir).read_papers) if settings.admission.is_on else None
     if papers is not None and not papers.epoch:
         await _wait_for_leader(hub, asyncio.sleep(FIRST_START_S))
         with suppress(TimeoutError):  # the sync then logs the refusal
