@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.model.dns_lookups import DnsResult
+from rostra.common.model.dns_lookups import DnsName, DnsResult
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.taken_ports import taken_in
@@ -15,7 +15,6 @@ from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import required
-from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.request import Request
 
 DOWN: Final = "down"
@@ -30,13 +29,11 @@ class DnsCheck(Subject):
     async def dns(self, request: Request, _options: ReadOptions) -> Fields:
         """``result`` is None for a name outside of the domains or of the requested datacenter, and if the token may not read what it
         stands for. It has no records, because the agent's token for DNS may see more than the caller."""
-        if (lookups := self._backends.dns_lookups) is None:
-            raise HttpError(404, "This gateway has no DNS")
-        text = required(request.parameters, "name")
-        name, result = lookups.parse(text), None
+        lookups, text = self._backends.dns_lookups, required(request.parameters, "name")
+        name, result = DnsName("outside") if lookups is None else lookups.parse(text), None
         hidden = hidden_from(request, **{name.kind: name.subject}) if name.subject else []
         is_requested = name.datacenter.lower() == (self._other(request) or self._settings.datacenter).lower()
-        if is_requested and name.kind != "outside" and not hidden:
+        if lookups is not None and is_requested and name.kind != "outside" and not hidden:
             result = _NO_RESPONSE.get(why_closed(self._backends.processes())) or await lookups.resolve(text)
         return {
             **msgspec.structs.asdict(name),
