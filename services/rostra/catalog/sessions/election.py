@@ -159,9 +159,9 @@ class Candidate:
         self._wake.set()
 
     async def _keep_session(self) -> None:
-        clock = asyncio.get_running_loop().time
+        loop = asyncio.get_running_loop()
         while True:
-            asked = clock()
+            asked = loop.time()
             try:
                 await self._renew(self._session.id)
             except NotFound:  # the state of this server may not show it yet
@@ -172,7 +172,7 @@ class Candidate:
             else:
                 self._safe_until = asked + self._ttl_s
                 self._wake.set()
-                await asyncio.sleep(asked + self._ttl_s / RENEWALS - clock())
+                await asyncio.sleep(asked + self._ttl_s / RENEWALS - loop.time())
 
     async def _follow_key(self) -> None:
         while True:
