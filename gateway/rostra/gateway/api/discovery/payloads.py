@@ -93,6 +93,8 @@ class DefinitionBody(Body, forbid_unknown_fields=False):
     success_before_passing: Count = 0
     failures_before_critical: Count = 0
     failures_before_warning: Count = 0
+    session_name: str = ""
+    """Refused unless it is empty."""
 
 
 class CatalogCheckBody(Body):

@@ -51,6 +51,7 @@ _UNREAD_UNIT: Final = re.compile(rf"[-+]?(?:{_NUMBER}(?:{'|'.join(_UNITS)}))*{_N
 _NO_DEFINITION_BODY: Final = DefinitionBody()
 BAD_STATUS: Final = "Status for checks must 'passing', 'warning', 'critical'"
 """Consul's text for a check that is registered with its service."""
+NO_SESSION_CHECKS: Final = "a check cannot follow a session; use a TTL check"
 
 _from_agent_check = copier(AgentCheckBody, CheckDefinition)
 _from_definition = copier(DefinitionBody, CheckDefinition)
@@ -59,9 +60,11 @@ _from_definition = copier(DefinitionBody, CheckDefinition)
 def registration(body: RegisterBody) -> Registration:
     """The command for ``PUT /v1/catalog/register``. The catalog validates it, so that the same rules apply to every interface."""
     node = Node(body.node, body.address, body.id, body.tagged_addresses, body.node_meta, locality=locality(body.locality))
-    checks = ([body.check] if body.check else []) + body.checks
     service = catalog_service(body.service) if body.service else None
-    return Registration(node, body.skip_node_update, service, tuple(catalog_check(check, body.node) for check in checks))
+    checks = tuple(catalog_check(check, body.node) for check in ([body.check] if body.check else []) + body.checks)
+    for check in checks:
+        refuse_session_type(check)
+    return Registration(node, body.skip_node_update, service, checks)
 
 
 def deregistration(body: DeregisterBody) -> Deregistration:
@@ -153,6 +156,7 @@ def _with_shown(body: AgentCheckBody) -> AgentCheckBody:
     """The check, with missing fields taken from its ``Definition``, where reads show them."""
     if body.definition == _NO_DEFINITION_BODY:
         return body
+    _refuse_session_name(body.definition)
     shared = set(AgentCheckBody.__struct_fields__).intersection(DefinitionBody.__struct_fields__)
     merged = replace(body, **{name: getattr(body, name) or getattr(body.definition, name) for name in shared})
     return replace(merged, h2ping_use_tls=body.h2ping_use_tls and body.definition.h2ping_use_tls)  # its default is true
@@ -176,6 +180,7 @@ def _local_status(text: str, refusal: str) -> HealthStatus:
 def _catalog_definition(body: DefinitionBody) -> CheckDefinition:
     if body == _NO_DEFINITION_BODY:
         return NO_DEFINITION
+    _refuse_session_name(body)
     same = dict(_from_definition(body))
     return CheckDefinition(
         **same,
@@ -189,6 +194,17 @@ def _catalog_definition(body: DefinitionBody) -> CheckDefinition:
             body.deregister_critical_service_after or body.deregister_critical_service_after_duration
         ),
     )
+
+
+def refuse_session_type(check: Check) -> None:
+    """Raises 400 for a session check. In Consul, it fails when its session ends. Here, it would show a dead instance as healthy."""
+    if check.type == "session":
+        raise HttpError(400, f'The check "Type" "session" is not served: {NO_SESSION_CHECKS}')
+
+
+def _refuse_session_name(body: DefinitionBody) -> None:
+    if body.session_name:
+        raise HttpError(400, f'"Definition.SessionName" is not served: {NO_SESSION_CHECKS}')
 
 
 def _header(header: dict[str, list[str]]) -> dict[str, tuple[str, ...]]:

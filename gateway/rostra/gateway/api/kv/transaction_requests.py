@@ -24,7 +24,7 @@ from rostra.common.model.keys import (
     Transaction,
 )
 from rostra.gateway.api.discovery.payloads import ONE_PLACE, CatalogCheckBody, CatalogServiceBody, LocalityBody
-from rostra.gateway.api.discovery.registrations import catalog_check, catalog_service, locality
+from rostra.gateway.api.discovery.registrations import catalog_check, catalog_service, locality, refuse_session_type
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import MAX_INDEX
@@ -174,7 +174,10 @@ def _operation(body: OperationBody, number: int) -> Operation:
         return ServiceOperation(_verb(CatalogVerb, "Service", body.service.verb), body.service.node, service)
     assert body.check is not None
     check = replace(catalog_check(body.check.check, ""), modify_index=_in_range(body.check.check.modify_index))
-    return CheckOperation(_verb(CatalogVerb, "Check", body.check.verb), check)
+    verb = _verb(CatalogVerb, "Check", body.check.verb)
+    if verb in (CatalogVerb.SET, CatalogVerb.CAS):
+        refuse_session_type(check)
+    return CheckOperation(verb, check)
 
 
 def _bytes(value: str | list[int], number: int) -> bytes:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from rostra.common.model.catalog import CheckDefinition, Deregistration, HealthStatus, Registration, ServiceAddress, Weights
@@ -189,3 +191,37 @@ async def test_failures_of_writes_are_told_as_what_they_are(world: World) -> Non
     world.hub.failure = Busy("too many writes", retry_after_s=2.0)
     busy = await world.put(REGISTER, body)
     assert (busy.status, busy.headers["retry-after"]) == (429, "2")
+
+
+SESSION_CHECKS = [
+    ({"Type": "session", "Definition": {"SessionName": "s"}}, "Definition.SessionName"),
+    ({"Type": "session"}, "Type"),
+    ({"definition": {"session_name": "s"}}, "Definition.SessionName"),
+]
+
+
+@pytest.mark.parametrize(("fields", "named"), SESSION_CHECKS)
+async def test_a_check_that_would_follow_a_session_is_refused(world, fields, named):
+    """Accepted, it would keep passing after its session has ended."""
+    check = {"Node": "n1", "Name": "alive", "Status": "passing", **fields}
+    writes = {
+        REGISTER: {"Node": "n1", "Address": "10.0.0.1", "Checks": [check]},
+        "/v1/txn": [{"Check": {"Verb": "set", "Check": check}}],
+    }
+    for path, body in writes.items():
+        response = await world.put(path, json.dumps(body))
+        assert (response.status, f'"{named}"' in response.text, "use a TTL check" in response.text) == (400, True, True)
+    assert not world.hub.commands
+
+
+async def test_an_agent_refuses_a_session_name_too(world):
+    response = await world.put("/v1/agent/check/register", '{"Name": "alive", "TTL": "1h", "Definition": {"SessionName": "s"}}')
+    assert (response.status, "SessionName" in response.text) == (400, True)
+
+
+async def test_an_empty_session_name_is_accepted_and_a_stored_session_check_can_be_deleted(world):
+    check = {"Node": "n1", "Name": "alive", "Definition": {"SessionName": ""}}
+    assert (await world.put(REGISTER, json.dumps({"Node": "n1", "Address": "10.0.0.1", "Check": check}))).status == 200
+    for verb in ("get", "delete"):
+        operation = {"Check": {"Verb": verb, "Check": {"Node": "n1", "CheckID": "alive", "Type": "session"}}}
+        assert (await world.put("/v1/txn", json.dumps([operation]))).status == 200
