@@ -36,8 +36,10 @@ from rostra.gateway.grpc_port.home_channel import HomeChannel
 from rostra.gateway.grpc_port.home_sessions import HomeSessions
 from rostra.gateway.grpc_port.http_rules import with_http_rules
 from rostra.gateway.grpc_port.near_agent import with_near_agent
+from rostra.gateway.grpc_port.refused_writes import with_refusal_log
 from rostra.gateway.grpc_port.server_channel import ServerChannel
 from rostra.gateway.grpc_port.view_reads import DatacenterViews, with_view_reads
+from rostra.gateway.refusal_log import RefusalLog
 from rostra.gateway.settings import GrpcSettings
 from rostra.v1 import gossip_pb2_grpc
 from rostra.views.hub import Hub
@@ -95,6 +97,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     if backends.tokens is not None:
         handlers = with_default_token(handlers, backends.tokens)
     handlers = with_near_agent(with_http_rules(handlers, settings), identity.name)
+    handlers = with_refusal_log(handlers, RefusalLog())
     ready |= backends.readiness
     ready |= {"rostra.v1.NodeService": lambda: True, XDS_SERVICE: ready["rostra.v1.CatalogService"]}
     has_strangers = hub.callers.is_on and not settings.verifies_clients

@@ -24,6 +24,7 @@ from rostra.gateway.http.answer import KEEPS, Answer, StreamedAnswer
 from rostra.gateway.http.compression import accepts_gzip, compressed
 from rostra.gateway.reads.plain import Form, KeyForm, form_of
 from rostra.gateway.reads.read import Read
+from rostra.gateway.server.refused_writes import log_refused_write
 from rostra.gateway.server.reply import ClientGone, Reply
 from rostra.gateway.server.request_log import StartedRequest
 from rostra.gateway.server.router import response_key
@@ -206,6 +207,9 @@ class Cycle(Reply):
         return await door.guard.act_for(head.route, request, partial(door.router.answer, head, may_block=may_block))
 
     # The end
+
+    def _on_error(self, answer: Answer) -> None:
+        log_refused_write(self.door.refusal_log, self.head, self._body, self._protocol.peer, answer)
 
     @property
     def has_no_end(self) -> bool:

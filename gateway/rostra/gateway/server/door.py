@@ -19,6 +19,7 @@ from rostra.gateway.reads.batches import Batch
 from rostra.gateway.reads.parking import Parking
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
+from rostra.gateway.refusal_log import RefusalLog
 from rostra.gateway.server.at_once import AtOnce
 from rostra.gateway.server.clients import Clients, Use
 from rostra.gateway.server.guard import Guard
@@ -91,6 +92,7 @@ class Door:
         self.excess_bytes = 0
         """Of all blocking queries in progress; see ``long_queries``."""
         self.request_log = RequestLog()
+        self.refusal_log = RefusalLog()
         at_once = AtOnce(self.plain_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
         self.memo = Memo(self.router.head, None if near is None else at_once)
         self.answered = dict.fromkeys(metrics.WAYS, 0)

@@ -27,6 +27,7 @@ from rostra.gateway.server.clients import TOO_MANY, WAITING, Use
 from rostra.gateway.server.cycle import Cycle
 from rostra.gateway.server.door import Door
 from rostra.gateway.server.memo import MISSES, TRY_EVERY
+from rostra.gateway.server.refused_writes import log_refused_write
 from rostra.gateway.server.request_log import started
 from rostra.gateway.server.router import Head
 
@@ -383,7 +384,7 @@ class HttpProtocol(asyncio.Protocol):
         if self._body_limit is None:
             self._quiet_since, self._message_bytes = 0.0, 0
         elif self._body_bytes > self._body_limit.max_bytes:
-            raise self._body_limit.refusal(self._body_bytes)
+            raise self._too_large(self._receiving.head, self._body_limit, self._body_bytes)
         self._receiving.take(part)
         if self._receiving.is_full:
             self.adjust_reading()
@@ -395,6 +396,12 @@ class HttpProtocol(asyncio.Protocol):
         cycle.take(b"", is_last=True)
         if cycle is self._current and not cycle.is_started:
             cycle.start()
+
+    def _too_large(self, head: Head, limit: BodyLimit, size: int) -> Refused:
+        """Logs the refusal here, because the cycle that sends it does not have the route."""
+        refusal = limit.refusal(size).of(head.headers)
+        log_refused_write(self.door.refusal_log, head, b"", self.peer, text_answer(refusal.status, refusal.text))
+        return refusal
 
     # Requests in order
 
@@ -417,7 +424,7 @@ class HttpProtocol(asyncio.Protocol):
         limit = BodyLimit(door.limits.body_bytes) if route is None else None if route.streams_body else route.body_limit(door.limits)
         self._body_limit, cycle.streams_body = limit, limit is None
         if limit is not None and "content-length" in head.headers and (length := int(head.headers["content-length"])) > limit.max_bytes:
-            raise limit.refusal(length).of(head.headers)
+            raise self._too_large(head, limit, length)
         try:
             if door.rates.is_on and route is not None and (operation := route.operation(head.query)) is not None:
                 door.rates.admit(operation, of_own_client=True)

@@ -113,6 +113,8 @@ class Reply(Struct, eq=False):
 
     def send(self, answer: Answer) -> None:
         """Sends a whole answer, compressed if the client accepts that."""
+        if answer.status >= 400:
+            self._on_error(answer)
         encodings = self.head.headers.get("accept-encoding")
         if encodings and is_worth_it(answer.headers, answer.body) and accepts_gzip(encodings):
             if len(answer.body) >= LARGE_BYTES:
@@ -127,6 +129,9 @@ class Reply(Struct, eq=False):
             self.write(start + answer.body)
         else:
             self.write(start, answer.body)
+
+    def _on_error(self, answer: Answer) -> None:
+        """Called before an error response is sent."""
 
     def write(self, encoded: bytes, large_body: bytes | memoryview = b"") -> None:
         """Sends a whole response, unless the client is gone. A large body comes separately, because a copy would take long."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import enum
 import logging
-import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Final, NamedTuple, Protocol
@@ -18,15 +17,15 @@ from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.who_may_call import Listener, Only, Peer, Right, Who, offered
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
+from rostra.common.telemetry.log_limit import LogLimit
 from rostra.errors import PermissionDenied, RostraError
 
 log = logging.getLogger("rostra.rpc")
 
 RECHECK_S: Final = 1.0
 """A stream that is admitted only for now is judged again before a message, if this much time has passed."""
-QUIET_S: Final = 60.0
 MAX_NAMED: Final = 16
-"""Within ``QUIET_S``, a door logs the first refusal of each host, for this many hosts."""
+"""Within an interval of ``LogLimit``, a listener logs the first refusal of each host, for this many hosts."""
 
 _REFUSED = Counter(
     "rostra_door_refused",
@@ -86,19 +85,14 @@ class Refusals:
 
     def __init__(self, listener: Listener) -> None:
         self._listener = listener
-        self._named: set[str] = set()
-        self._named_since = -math.inf
+        self._limit = LogLimit(MAX_NAMED)
 
     def report(self, path: str, only_for: str, context: Any, *, link: str = "") -> None:
         """``link`` is the member name of the caller, if it is a linked cluster."""
         _, service, method = path.split("/")
         _REFUSED.labels(self._listener.value, service, method).inc()
-        now = time.monotonic()
-        if now - self._named_since > QUIET_S:
-            self._named, self._named_since = set(), now
         host = unquote(context.peer()).partition(":")[2].rpartition(":")[0]
-        if host not in self._named and len(self._named) < MAX_NAMED:
-            self._named.add(host)
+        if self._limit.allows(host, time.monotonic()):
             fields = {"door": self._listener.value, "peer": host, "method": path.removeprefix("/rostra.v1."), "only_for": only_for}
             if link:
                 log.warning("refused a call from a linked cluster", extra={**fields, "link": link})

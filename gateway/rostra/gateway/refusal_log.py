@@ -1,0 +1,45 @@
+"""Logs refused registrations and heartbeats.
+
+Some clients, such as Spring Cloud Consul 5, ignore the error. The agent log is then the only place that says why an instance is missing.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from rostra.common.telemetry.log_limit import LogLimit
+from rostra.hidden import without_credentials
+
+log = logging.getLogger("rostra.gateway")
+
+REGISTRATION: Final = "registration refused"
+HEARTBEAT: Final = "heartbeat refused"
+MAX_LINES: Final = 100
+"""For each of these events, within one interval of ``LogLimit``."""
+MAX_ID_LENGTH: Final = 256
+MAX_REASON_LENGTH: Final = 1024
+
+
+class RefusalLog:
+    """The refusals of one listener. Each event has its own limit, because heartbeats are far more frequent."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._limits = {event: LogLimit(MAX_LINES) for event in (REGISTRATION, HEARTBEAT)}
+
+    def is_limit_reached(self, event: str) -> bool:
+        """Whether ``write`` would drop the line, so that the caller need not decode the request."""
+        return self._limits[event].is_reached(self._clock())
+
+    def write(self, event: str, ids: Mapping[str, str], client: str, status: int | str, reason: str) -> None:
+        """Logs a refusal, unless the same one was logged recently. ``ids`` has the ``node``, ``service`` or ``check`` of the request."""
+        fields: dict[str, object] = {kind: each[:MAX_ID_LENGTH] for kind, each in ids.items() if each}
+        fields |= {"from": client or "unix", "status": status, "reason": without_credentials(reason)[:MAX_REASON_LENGTH]}
+        if not self._limits[event].allows(tuple(fields.items()), self._clock()):
+            return
+        log.warning(event, extra=fields)
+        if self.is_limit_reached(event):
+            log.warning("log rate limit reached", extra={"omitted": event})
