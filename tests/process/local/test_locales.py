@@ -39,15 +39,23 @@ def test_programs_and_watches_get_the_bytes_that_were_written(tmp_path: Path, na
         ],
     }
     (tmp_path / "agent.json").write_bytes(json.dumps(settings, ensure_ascii=False).encode())
-    agent = dev_agent(tmp_path, f"-config-file={tmp_path}/agent.json", f"-retry-join=exec={plain} flag {typed}")
+    fragment = f"""
+        check {{ name = "typed" args = ["{plain}", "hcl-check", "{typed}!"] interval = "1s" }}
+        retry_join = ["exec={plain} hcl-look-up {typed}!"]
+        watches = [{{ type = "key" key = "{typed}/b" handler = "cat > {tmp_path}/typed; {plain} hcl-handler {typed}!" }}]
+    """
+    agent = dev_agent(tmp_path, f"-config-file={tmp_path}/agent.json", f"-retry-join=exec={plain} flag {typed}", f"-hcl={fragment}")
     program = this_rostra()
     agent.program = replace(program, environment={**program.environment, "LOCPATH": str(tmp_path), "LANG": f"{name}.{charset}"})
     expected = dict.fromkeys(("check", "look-up", "handler", "args"), word.encode()) | {"flag": word.encode(charset)}
+    expected |= dict.fromkeys(("hcl-check", "hcl-look-up", "hcl-handler"), f"{word}!".encode(charset))
     try:
         agent.start()
         agent.api.put("/v1/kv/配置/a", 1).raise_for_status()
         eventually(lambda: {each: (tmp_path / each).read_bytes() for each in expected} == expected, SOON_S)
         eventually(lambda: json.loads((tmp_path / "document").read_bytes())["Value"] == "MQ==", SOON_S)
+        agent.cli("kv", "put", f"{typed}/b", "3")
+        eventually(lambda: (json.loads((tmp_path / "typed").read_bytes()) or {}).get("Value") == "Mw==", SOON_S)
         agent.cli("kv", "put", typed, "2")
         assert json.loads(agent.cli("watch", "-type=key", f"-key={typed}"))["Value"] == "Mg=="
     finally:

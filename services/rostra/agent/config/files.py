@@ -13,9 +13,10 @@ from rostra.agent.config.flags import Flag
 from rostra.agent.config.key import Kind
 from rostra.agent.config.keys import FLAGS, SETTING_TABLES, SETTINGS
 from rostra.agent.config.raw_values import Diagnostics, RawValue, did_you_mean
-from rostra.agent.config.values import described, from_document, shown
+from rostra.agent.config.values import described, from_document, marked_as_typed, shown
 from rostra.common.document import Node, SyntaxProblem, Table, read_hcl, read_json
 from rostra.common.text_files import decode
+from rostra.common.typed_text import note_typed
 
 READERS: dict[str, Callable[[str], Table]] = {"json": read_json, "hcl": read_hcl}
 _NO_FORMAT = "its name ends in neither .hcl nor .json; -config-format says which it is"
@@ -45,11 +46,14 @@ def list_files(flags: Sequence[Flag], config_format: str, diagnostics: Diagnosti
 
 def read_fragments(fragments: Sequence[str], diagnostics: Diagnostics) -> None:
     """Reads the ``-hcl`` fragments. As in Consul, they override all other sources, wherever they are on the command line."""
+    first = len(diagnostics.values)
     for number, text in enumerate(fragments, start=1):
-        read_text(text, f"-hcl[{number}]" if len(fragments) > 1 else "-hcl", "hcl", diagnostics)
+        read_text(text, f"-hcl[{number}]" if len(fragments) > 1 else "-hcl", "hcl", diagnostics, is_typed=True)
+    for each in diagnostics.values[first:]:
+        marked_as_typed(each.value)
 
 
-def read_text(text: str, file: str, config_format: str, diagnostics: Diagnostics) -> None:
+def read_text(text: str, file: str, config_format: str, diagnostics: Diagnostics, *, is_typed: bool = False) -> None:
     """Reads one document. Messages call it ``file``."""
     try:
         table = READERS[config_format](text)
@@ -57,7 +61,19 @@ def read_text(text: str, file: str, config_format: str, diagnostics: Diagnostics
         diagnostics.is_partial = True
         diagnostics.problem(f"{file}:{error.line}:{error.column}", str(error))
         return
+    if is_typed:
+        _note_strings(table)
     _read_table("", table, file, diagnostics)
+
+
+def _note_strings(value: object) -> None:
+    if isinstance(value, str):
+        note_typed(value)
+    elif isinstance(value, Table):
+        _note_strings([node for _, node in value.entries])
+    elif isinstance(value, list):
+        for node in value:
+            _note_strings(node.value)
 
 
 def _files_in(folder: Path, flag: str, config_format: str, diagnostics: Diagnostics) -> Iterator[Path]:

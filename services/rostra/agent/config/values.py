@@ -87,7 +87,7 @@ def from_text(key: Key, text: str) -> Value:
         case Kind.HOSTS if key.path == "servers":
             return list_from_text(key, text)
         case Kind.STRINGS | Kind.HOSTS | Kind.NETWORKS:
-            return _typed(_check(key, [text]))
+            return marked_as_typed(_check(key, [text]))
         case Kind.ROLES | Kind.TARGETS:
             return _check(key, [part.strip() for part in text.split(",") if part.strip()])
         case Kind.MAP:
@@ -105,13 +105,13 @@ def list_from_text(key: Key, text: str) -> Value:
     if key.kind is Kind.HOSTS and (found := re.search(r"(^|,)\s*[\w.-]+\s*=", text)):  # a look-up takes the rest, with its commas
         parts = [*text[: found.start()].split(","), text[found.end(1) :]]
     if key.kind in (Kind.STRINGS, Kind.HOSTS, Kind.NETWORKS):
-        return _typed(_check(key, parts))
+        return marked_as_typed(_check(key, parts))
     if key.kind is Kind.MAP:
         return {name: value for part in parts for name, value in from_text(key, part).items()}
     return from_text(key, text)
 
 
-def _typed(value: Value) -> Value:
+def marked_as_typed(value: Value) -> Value:
     """Marks the look-ups in a list, so that their commands get the bytes of the flag or the variable."""
     for item in value if isinstance(value, tuple) else ():
         if isinstance(item, LookUp):

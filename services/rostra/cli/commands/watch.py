@@ -7,7 +7,6 @@ input, and ``CONSUL_INDEX`` in its environment.
 from __future__ import annotations
 
 import json
-import os
 import signal
 import subprocess
 import time
@@ -19,6 +18,7 @@ from rostra.cli.child import Child, command_line
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Answer, Api
 from rostra.cli.output import complain, print_json, reason_of
+from rostra.common.typed_text import note_typed
 from rostra.common.watches.follower import INDEX_VARIABLE, NO_TOKEN, Follower, is_emptied
 from rostra.common.watches.types import TYPES, Watched
 from rostra.errors import PermissionDenied, RostraError
@@ -51,7 +51,7 @@ def run(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     given = {name: value for name in Watched._fields[1:] if (value := getattr(options, name))}
     for name in given.keys() & {"key", "prefix"}:  # a key is the bytes that were typed, as for rostra kv
-        given[name] = os.fsencode(given[name]).decode(errors="surrogateescape")
+        note_typed(given[name])
     follower = Follower(Watched(options.type, **given), RETRY_S, RETRY_MAX_S)
     api = Api(options, prints_lists=True)
     api.get("/v1/agent/self", "querying Consul agent", dict)

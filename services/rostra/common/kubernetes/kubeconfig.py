@@ -17,7 +17,7 @@ from rostra.common.client_tls import client_context
 from rostra.common.environment import child_environment
 from rostra.common.memory_files import memory_file
 from rostra.common.model.addresses import host_port
-from rostra.common.programs.command import in_utf8
+from rostra.common.typed_text import as_written
 from rostra.errors import Unavailable
 
 SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -124,7 +124,7 @@ def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any]
     spec = {"interactive": False, **({"cluster": cluster} if plugin.get("provideClusterInfo") else {})}
     variables = {each["name"]: each["value"] for each in plugin.get("env") or ()}
     variables["KUBERNETES_EXEC_INFO"] = json.dumps({"apiVersion": plugin.get("apiVersion"), "kind": "ExecCredential", "spec": spec})
-    command = [program, *in_utf8(*(plugin.get("args") or ()))]
+    command = [program, *as_written(*(plugin.get("args") or ()))]
     try:
         done = subprocess.run(  # noqa: S603
             command,

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import errno
 import os
-import re
 import signal
 import subprocess
 import threading
@@ -27,14 +26,12 @@ LAST_OUTPUT_S: Final = 1.0
 KILL_LIMIT_S: Final = 1.0
 """Wait for a killed program. It ends at once unless it hangs in the kernel."""
 ORPHANS_S: Final = 0.1
-_UNPAIRED: Final = re.compile("[\ud800-\udc7f\udd00-\udfff]")
-"""JSON can write half of a character. The surrogates in between stand for bytes that were typed."""
 
 
 class Command:
     """Runs ``args`` repeatedly, one run at a time, each in its own session and process group. With ``grace_s``, the group gets SIGTERM
     that long before SIGKILL. With ``may_leave``, what the program has started goes on after the program has ended by itself.
-    Text in ``args`` is encoded with the locale, as it was typed; see ``in_utf8``."""
+    Text in ``args`` is encoded with the locale, as it was typed; see ``rostra.common.typed_text``."""
 
     def __init__(self, args: Sequence[str | bytes], *, grace_s: float = 0.0, may_leave: bool = False) -> None:
         self._args = args
@@ -102,11 +99,6 @@ class Command:
         process.wait()
         self._process = None
         _reap_orphans(asyncio.get_running_loop(), process.pid)
-
-
-def in_utf8(*args: str) -> tuple[bytes, ...]:
-    """Encodes arguments from a file or a request. A program gets the bytes that were written there, whatever the locale of the agent."""
-    return tuple(_UNPAIRED.sub("\ufffd", each).encode(errors="surrogateescape") for each in args)
 
 
 def ending(code: int) -> str:

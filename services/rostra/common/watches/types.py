@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 from urllib.parse import quote
 
+from rostra.common.typed_text import as_written
 from rostra.errors import BadRequest
 
 View: TypeAlias = tuple[str, Mapping[str, str | Sequence[str]]]
@@ -53,7 +54,8 @@ def _required(watched: Watched, parameter: str) -> str:
 
 
 def _path_of_key(watched: Watched, parameter: str) -> str:
-    return "/v1/kv/" + quote(_required(watched, parameter).removeprefix("/"), errors="surrogateescape")
+    [key] = as_written(_required(watched, parameter))
+    return "/v1/kv/" + quote(key.removeprefix(b"/"))
 
 
 def _health(what: str, name: str) -> str:

@@ -12,8 +12,9 @@ from typing import Final
 from prometheus_client import Counter
 
 from rostra.common.http_exchange import Tail
-from rostra.common.programs.command import Command, ending, in_utf8
+from rostra.common.programs.command import Command, ending
 from rostra.common.programs.look_ups import LookUp
+from rostra.common.typed_text import as_written
 from rostra.errors import Unavailable
 from rostra.hidden import without_credentials
 
@@ -36,7 +37,7 @@ class Finder:
     def __init__(self, look_up: LookUp, pool: str) -> None:
         self.look_up = look_up
         self._pool = pool
-        args = look_up.args if look_up.is_typed else in_utf8(*look_up.args)
+        args = look_up.args if look_up.is_typed else as_written(*look_up.args)
         self._command = Command(args or PROVIDERS)
         self._failures = FAILURES.labels(pool, look_up.provider)
 

@@ -6,7 +6,8 @@ from typing import Final
 
 from rostra.common.http_exchange import Tail
 from rostra.common.model.catalog import CheckDefinition
-from rostra.common.programs.command import Command, in_utf8
+from rostra.common.programs.command import Command
+from rostra.common.typed_text import as_written
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
 
 COMMAND: Final = ("systemctl", "is-active", "--")
@@ -18,7 +19,7 @@ class OsServiceCheck:
 
     def __init__(self, definition: CheckDefinition) -> None:
         self._name = definition.os_service
-        self._command = Command(in_utf8(*COMMAND, self._name))
+        self._command = Command(as_written(*COMMAND, self._name))
         self._timeout_s = definition.timeout_s or DEFAULT_TIMEOUT_S
 
     async def run(self) -> Outcome:

@@ -12,7 +12,8 @@ from rostra.common.disk_threads import on_disk
 from rostra.common.durations import format_duration
 from rostra.common.http_exchange import Tail
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
-from rostra.common.programs.command import Command, in_utf8
+from rostra.common.programs.command import Command
+from rostra.common.typed_text import as_written
 from rostra.local.checks.dialing import reason
 from rostra.local.checks.outcome import SCRIPT_TIMEOUT_S, Outcome, critical
 
@@ -22,7 +23,7 @@ class ScriptCheck:
 
     def __init__(self, definition: CheckDefinition, output_max_size: int) -> None:
         self._program = definition.args[0]
-        self._command = Command(in_utf8(*definition.args))
+        self._command = Command(as_written(*definition.args))
         self._timeout_s = definition.timeout_s or SCRIPT_TIMEOUT_S
         self._limit = output_max_size
 
@@ -47,7 +48,7 @@ def captured(tail: Tail, limit: int) -> str:
 
 
 def _not_started(program: str, error: OSError) -> str:
-    paths = [Path(folder, os.fsdecode(in_utf8(program)[0])) for folder in os.get_exec_path()]
+    paths = [Path(folder, os.fsdecode(as_written(program)[0])) for folder in os.get_exec_path()]
     if "/" not in program and not any(os.access(path, os.X_OK) and path.is_file() for path in paths):
         return f'exec: "{program}": executable file not found in $PATH'
     return f"fork/exec {program}: {reason(error).removeprefix('connect: ')}"

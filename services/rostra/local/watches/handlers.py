@@ -7,7 +7,8 @@ from typing import Final, NamedTuple
 
 from rostra.common.http_exchange import Tail
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
-from rostra.common.programs.command import Command, ending, in_utf8
+from rostra.common.programs.command import Command, ending
+from rostra.common.typed_text import as_written
 from rostra.common.watches.follower import INDEX_VARIABLE
 from rostra.common.watches.plans import HttpHandler, Plan
 from rostra.local.checks.dialing import Dialer
@@ -33,9 +34,9 @@ async def handle(plan: Plan, index: int, document: bytes, dialer: Dialer) -> Han
         return await _send(plan.handler, index, document, dialer)
     args: list[str | bytes]
     if isinstance(plan.handler, str):
-        args = [os.environ.get("SHELL") or "/bin/sh", "-c", *in_utf8(plan.handler)]
+        args = [os.environ.get("SHELL") or "/bin/sh", "-c", *as_written(plan.handler)]
     else:
-        args = [*in_utf8(*plan.handler)]
+        args = [*as_written(*plan.handler)]
     tail = Tail(OUTPUT_BYTES)
     try:
         code = await Command(args, grace_s=GRACE_S, may_leave=True).run(tail, None, stdin=document, variables={INDEX_VARIABLE: str(index)})
