@@ -174,10 +174,10 @@ def _operation(body: OperationBody, number: int) -> Operation:
         return ServiceOperation(_verb(CatalogVerb, "Service", body.service.verb), body.service.node, service)
     assert body.check is not None
     check = replace(catalog_check(body.check.check, ""), modify_index=_in_range(body.check.check.modify_index))
-    verb = _verb(CatalogVerb, "Check", body.check.verb)
-    if verb in (CatalogVerb.SET, CatalogVerb.CAS):
+    check_verb = _verb(CatalogVerb, "Check", body.check.verb)
+    if check_verb in (CatalogVerb.SET, CatalogVerb.CAS):
         refuse_session_type(check)
-    return CheckOperation(verb, check)
+    return CheckOperation(check_verb, check)
 
 
 def _bytes(value: str | list[int], number: int) -> bytes:
