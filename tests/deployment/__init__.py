@@ -6,6 +6,7 @@ No set has these tests: they run only if the command line names this folder.
 ``kubernetes``     the control plane, three nodes, and a machine outside
 ``scenes``         what an operator does with the chart, and what must then hold
 ``changes``        scenes in which the servers change while programs write
+``updates``        an update while one server is down, with and without the update policy
 ``playing``        plays scenes in order; ``test_chart`` has those of the chart
 ``test_workloads`` the scenes of ``examples/kubernetes``, under the requests of ``traffic``
 ``machines``       fresh Debian systems, which the script ``boot`` starts

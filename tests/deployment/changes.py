@@ -1,4 +1,4 @@
-"""The scenes of a cluster that comes from ``helm template`` alone, and changes while programs write to it."""
+"""The scenes of a cluster that changes while applications write to it. Most use ``helm template`` alone."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from tests.support.waiting import eventually
 
 from .kubernetes import TOOLS
 from .scenes import CHANGE_S, CHART, START_S, Operator, create_secrets
+from .updates import StatefulSet
 
 VALUES: Final = {
     "servers": {"affinity": {"podAntiAffinity": {}}},  # five servers share three nodes
@@ -55,6 +56,17 @@ def the_servers_restart_and_go_to_1_and_back(operator: Operator) -> None:
         operator.wait_for_pods()
         _scale(operator, 1)
         _scale(operator, 3)
+    operator.check_servers_have("installed")
+
+
+def an_update_waits_for_a_server_that_is_down(operator: Operator) -> None:
+    def update() -> None:
+        operator.shell(f"helm upgrade rostra {CHART} -n rostra --reuse-values --set servers.extraConfig.log_level=debug")
+
+    servers = StatefulSet(operator, "rostra", "rostra-server")
+    with _writing(operator):
+        servers.check_that_the_policy_pauses(update)
+    servers.check_that_kubernetes_alone_stops_a_second_server()
     operator.check_servers_have("installed")
 
 

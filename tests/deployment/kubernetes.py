@@ -142,7 +142,10 @@ class Kubernetes:
         )  # fmt: skip
         eventually(lambda: self.kubectl("get", "--raw=/readyz"), 120, "the API server is ready")
         alone = (f"--kubeconfig={self._kubeconfig}", "--leader-elect=false", "--secure-port=0")
-        control.start("kube-controller-manager", *alone, f"--root-ca-file={trusted}", f"--flex-volume-plugin-dir={control.folder}/plugins")
+        control.start(
+            "kube-controller-manager", *alone, f"--root-ca-file={trusted}", f"--flex-volume-plugin-dir={control.folder}/plugins",
+            "--use-service-account-credentials",  # as with kubeadm
+        )  # fmt: skip
         control.start("kube-scheduler", *alone)
 
     def _add_machine(self, name: str, number: int) -> Machine:

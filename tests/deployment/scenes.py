@@ -19,6 +19,7 @@ from ..interop.stack.isolation import ROOT
 from .kubernetes import TOOLS, Kubernetes
 
 CHART: Final = ROOT / "deploy" / "helm"
+UPDATE_POLICY: Final = CHART / "update-policy.yaml"
 MANIFESTS: Final = "3bb9a2a:deploy/kubernetes"
 """Those of version 0.3, in Git."""
 SERVERS: Final = ["rostra-server-0", "rostra-server-1", "rostra-server-2"]
@@ -101,7 +102,8 @@ class Operator:
 
 
 def create_secrets(operator: Operator) -> None:
-    operator.shell("""
+    operator.shell(f"""
+        kubectl apply -f {UPDATE_POLICY}
         kubectl create namespace rostra
         kubectl label namespace rostra pod-security.kubernetes.io/enforce=privileged
         rostra init -servers rostra-server.rostra.svc secrets/

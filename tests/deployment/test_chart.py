@@ -37,3 +37,8 @@ def test_no_write_fails_while_the_servers_change() -> None:
         changes.the_servers_go_from_3_to_5_to_3_with_a_new_ca_and_a_lost_volume,
         changes.the_servers_restart_and_go_to_1_and_back,
     )
+
+
+@on_nodes
+def test_an_update_keeps_the_quorum_while_a_server_is_down() -> None:
+    play(scenes.install, changes.an_update_waits_for_a_server_that_is_down)

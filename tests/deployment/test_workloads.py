@@ -16,6 +16,7 @@ from .kubernetes import SERVICES
 from .playing import on_nodes, play
 from .scenes import CHANGE_S, START_S
 from .traffic import Traffic
+from .updates import StatefulSet
 
 pytestmark = pytest.mark.timeout(3600)
 PAGE = ROOT / "examples/kubernetes/README.md"
@@ -40,6 +41,11 @@ def test_each_workload_is_updated_without_a_failed_request():
         all_server_pods_are_deleted,
         the_example_is_removed,
     )
+
+
+@on_nodes
+def test_an_update_keeps_the_quorum_while_a_server_is_down():
+    play(the_example_starts, http_and_tcp_checks_run, an_update_waits_for_a_server_that_is_down)
 
 
 def the_example_starts(operator):
@@ -106,6 +112,14 @@ def a_node_is_drained(operator):
     with traffic(operator) as sent:
         operator.shell(f"kubectl drain {node} --pod-selector=app.kubernetes.io/name --delete-emptydir-data --timeout={START_S}s")
         type_in(operator, f"kubectl uncordon {node}; {KUBECTL} rollout status statefulsets,deployments")
+    assert (dict(sent.failures), sent.has_kept_lock, sent.missing_keys()) == ({}, True, set())
+    wait_for_voters(operator)
+
+
+def an_update_waits_for_a_server_that_is_down(operator):
+    consensus = StatefulSet(operator, NAMESPACE, "consensus")
+    with traffic(operator) as sent:
+        consensus.check_that_the_policy_pauses(lambda: type_in(operator, f"{KUBECTL} set image statefulset/consensus '*=rostra:new'"))
     assert (dict(sent.failures), sent.has_kept_lock, sent.missing_keys()) == ({}, True, set())
     wait_for_voters(operator)
 

@@ -111,7 +111,8 @@ spec:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 1}
   {{- else }}
   serviceName: rostra-server
-  # Pods start in parallel, because none is ready without a leader. Updates still replace one pod at a time.
+  # Pods start in parallel, because none is ready without a leader. Updates replace one pod at a time, but only
+  # update-policy.yaml makes them wait for a server that is down.
   podManagementPolicy: Parallel
   volumeClaimTemplates:
     - metadata:
