@@ -64,7 +64,7 @@ class Scene:
         return self.jvm.application(
             {
                 "spring.application.name": self.name,
-                "spring.cloud.client.hostname": address,
+                "spring.cloud.client.hostname": f"host-{address}",  # only for IDs, which must start with a letter
                 "server.address": address,
                 "server.port": port or free_port(address),
                 **{f"spring.cloud.consul.{name}": value for name, value in consul.items()},

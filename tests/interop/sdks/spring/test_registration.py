@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.interop.sdks.spring.clients import RELEASES, WITH_APACHE
+from tests.interop.sdks.spring.clients import RELEASES, SPRING_4_3, WITH_APACHE
 from tests.interop.sdks.spring.scene import HEARTBEATS, REREGISTER, WAIT_S
 from tests.support.waiting import eventually
 
@@ -19,7 +19,7 @@ def test_the_default_http_check_follows_the_health_until_the_shutdown(scene):
 
         application.set_ready(ready=False)
         scene.wait_for("critical")
-        assert "OUT_OF_SERVICE" in str(scene.instances())
+        assert any("/actuator/health: 503" in check["Output"] for check in scene.instances()[0]["Checks"])
         application.set_ready(ready=True)
         scene.wait_for("passing")
         assert application.warnings == []
@@ -41,22 +41,30 @@ def test_heartbeats_follow_the_health_until_the_shutdown(scene):
 
 
 def test_out_of_service_is_maintenance_mode(scene):
-    """Spring reads the status without its token. So it reports UP unless the anonymous token can see the instance."""
+    """All releases read the status without their token, and 4.3 also sets it without. Those requests need the anonymous token."""
 
     def set_status(status):
-        application.request("POST", "/actuator/serviceregistry", {"status": status}).raise_for_status()
+        return application.request("POST", "/actuator/serviceregistry", {"status": status}).is_success
 
     def status():
         return application.request("GET", "/actuator/serviceregistry").raise_for_status().text
 
     with scene.application(scene.token(scene.may_register), HEARTBEATS) as application:
         scene.wait_for("passing")
-        set_status("OUT_OF_SERVICE")
-        scene.wait_for("passing", "critical")
-        assert status() == "UP"
-        with scene.anonymous_token_with(scene.may_read + scene.may_see_nodes):
-            eventually(lambda: status() == "OUT_OF_SERVICE", WAIT_S)
-            set_status("UP")
+        if scene.client == SPRING_4_3:
+            assert not set_status("OUT_OF_SERVICE")
+            eventually(lambda: any("statusCode=403" in line for line in application.warnings), WAIT_S)
+            anonymous = scene.may_register
+        else:
+            assert set_status("OUT_OF_SERVICE")
+            scene.wait_for("passing", "critical")
+            assert status() == "UP"
+            anonymous = scene.may_read
+
+        with scene.anonymous_token_with(anonymous + scene.may_see_nodes):
+            eventually(lambda: set_status("OUT_OF_SERVICE") and status() == "OUT_OF_SERVICE", WAIT_S)
+            scene.wait_for("passing", "critical")
+            assert set_status("UP")
             scene.wait_for("passing")
             assert status() == "UP"
 
