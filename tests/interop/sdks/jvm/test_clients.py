@@ -1,0 +1,102 @@
+"""Orbitz's client, Vert.x, Micronaut and Stork against Consul and each layout of rostra.
+
+The programs in ``clients`` contain the assertions, and print one line for each step.
+"""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.interop.sdks.layouts import CHECK_RUNNER, LAYOUTS, MANAGEMENT_TOKEN, NODE
+from tests.interop.sdks.toolchains import java, maven_project
+from tests.support.pressure import stretched
+from tests.support.waiting import eventually
+
+WAIT_S = 20
+SCENE_LIMIT_S = 120
+SHARED_NODE = "agentless"
+ANONYMOUS_TOKEN = "00000000-0000-0000-0000-000000000002"
+
+CLIENT_FAULTS = {
+    # The client's model of a stored query has an annotation that its own version of Jackson rejects.
+    "orbitz": {"read query": "Failed to narrow type", "list queries": "Failed to narrow type"},
+    # The client drops the last digit of the port.
+    "vertx": {"leader": r"expected \[(.+)\d\], but got \[\1\]"},
+    # The client does not fill this field from the response's Config.
+    "micronaut": {"agent configuration": r"getConfiguration\(\). is null"},
+    # The client sends no acl-token over plain HTTP.
+    "stork": {"registration with a token": "Permission denied.*billing"},
+}
+"""By client, the steps that also fail against Consul, with a pattern for the error."""
+REPLICA_LIMITS = {
+    "orbitz": {"registration without an address": r"\[400\]: Address is required", "list events": r"\[501\].* replica"},
+    "vertx": {"event watch": "Not Implemented.* replica"},
+}
+"""By client, the steps that fail at a replica, as docs/reference/agentless.md and processes.md describe."""
+
+
+@pytest.fixture(scope="module")
+def build():
+    return maven_project(Path(__file__).with_name("clients"))
+
+
+@pytest.fixture(scope="module", params=LAYOUTS)
+def layout(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def deployment(build, layout, tmp_path_factory):
+    flags = [CHECK_RUNNER] if layout == "replica" else []
+    with LAYOUTS[layout](tmp_path_factory.mktemp(layout), *flags) as running:
+        store_coordinate(running.api)
+        allow_anonymous_use(running.api, "inventory")
+        yield running
+
+
+def allow_anonymous_use(api, service):
+    """For Stork, which sends no token."""
+    rules = f'service "{service}" {{ policy = "write" }} node_prefix "" {{ policy = "read" }}'
+    api.put("/v1/acl/policy", {"Name": service, "Rules": rules}).raise_for_status()
+    api.put(f"/v1/acl/token/{ANONYMOUS_TOKEN}", {"Policies": [{"Name": service}]}).raise_for_status()
+
+
+def store_coordinate(api):
+    """An agent without peers takes a long time to report its own."""
+    coordinate = {"Vec": [0.001] * 8, "Error": 0.5, "Adjustment": 0.0, "Height": 0.0001}
+    api.put("/v1/coordinate/update", {"Node": NODE, "Coord": coordinate}).raise_for_status()
+    eventually(lambda: api.get("/v1/coordinate/nodes").json(), WAIT_S, "the catalog has the coordinate")
+
+
+def run_scene(target, deployment, node):
+    """Runs the program that Maven built into the directory ``target``."""
+    host, port = deployment.http_address.split(":")
+    properties = {
+        "target.host": host,
+        "target.port": port,
+        "target.token": MANAGEMENT_TOKEN,
+        "target.server": NODE,
+        "target.node": node,
+        "wait.seconds": round(stretched(WAIT_S)),
+    }
+    options = [f"-D{name}={value}" for name, value in properties.items()]
+    command = java(*options, "-cp", f"{target}/classes:{target}/dependency/*", "scenes.Main")
+    # The frameworks read settings from the environment, and Stork fails on any empty variable.
+    return subprocess.run(command, env={}, capture_output=True, text=True, timeout=stretched(SCENE_LIMIT_S), check=False)
+
+
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("client", ["orbitz", "vertx", "micronaut", "stork"])
+def test_the_client_registers_discovers_and_parses_every_response(build, layout, deployment, client):
+    is_replica = layout == "replica"
+    done = run_scene(build / client / "target", deployment, SHARED_NODE if is_replica else NODE)
+    print(done.stdout, done.stderr)
+
+    failures = dict(re.findall(r"^FAIL\t(.*)\t(.*)$", done.stdout, re.MULTILINE))
+    expected = CLIENT_FAULTS.get(client, {}) | (REPLICA_LIMITS.get(client, {}) if is_replica else {})
+    assert failures.keys() == expected.keys(), failures
+    for step, pattern in expected.items():
+        assert re.search(pattern, failures[step])
+    assert "PASS\twhole scene" in done.stdout
