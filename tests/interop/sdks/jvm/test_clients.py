@@ -24,7 +24,7 @@ CLIENT_FAULTS = {
     "orbitz": {"read query": "Failed to narrow type", "list queries": "Failed to narrow type"},
     # The client drops the last digit of the port.
     "vertx": {"leader": r"expected \[(.+)\d\], but got \[\1\]"},
-    # The client does not fill this field from the response's Config.
+    # Micronaut Serialization leaves this field empty. Jackson Databind fills it.
     "micronaut": {"agent configuration": r"getConfiguration\(\). is null"},
     # The client sends no acl-token over plain HTTP.
     "stork": {"registration with a token": "Permission denied.*billing"},
