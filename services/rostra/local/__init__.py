@@ -15,6 +15,7 @@ Its entry point is ``rostra.agent.compose.local``.
 ``spellings``      IDs that differ only in case: two services here, one entry in the catalog
 ``runs``           runs the checks, each in a task of its own
 ``schedule``       when each check runs next
+``hurry``          which checks run before their turn
 ``checks``         one module for each kind of check
 ``push``           sends changes to the catalog and retries
 ``anti_entropy``   difference between this node and the catalog, and the commands that remove it

@@ -4,6 +4,5 @@
 ``share``     which nodes belong to this runner
 ``rules``     which checks may run, and which addresses they may call
 ``core``      the checks with their last results, and what is due to be written, sans-I/O
-``hurry``     which checks run before their turn
 ``reporter``  writes results to the catalog, and removes services that stay critical
 """

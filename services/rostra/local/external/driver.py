@@ -27,10 +27,10 @@ from rostra.local.checks.dialing import Dialer, is_this_host
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE
 from rostra.local.external.core import ExternalState
-from rostra.local.external.hurry import HurriedSchedule
 from rostra.local.external.reporter import Reporter
 from rostra.local.external.rules import AllowList, asks_for_runner
 from rostra.local.external.share import ChangedNodes, Share
+from rostra.local.hurry import HurriedSchedule
 from rostra.local.runs import CheckRuns
 from rostra.local.sources.feed import Group, Receiver, printable, stated_check
 from rostra.v1.console_pb2 import ListInstancesRequest, Window

@@ -5,7 +5,7 @@ from collections import deque
 
 import pytest
 
-from rostra.local.external.hurry import HurriedSchedule
+from rostra.local.hurry import HurriedSchedule
 
 
 def hurried(count, interval_s):

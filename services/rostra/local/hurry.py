@@ -1,4 +1,4 @@
-"""The schedule of a runner. It runs checks before their turn, but so few at once that they do not fail each other. Pure."""
+"""A schedule that runs checks before their turn, but so few at once that they do not fail each other. Pure."""
 
 from __future__ import annotations
 
