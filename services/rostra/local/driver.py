@@ -25,6 +25,7 @@ from rostra.local.checks.kept_results import KeptResults
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import Definitions, LocalState
 from rostra.local.credentials import CredentialRules, OwnTokens
+from rostra.local.hurry import HurriedSchedule
 from rostra.local.push import Push
 from rostra.local.records import Registered
 from rostra.local.runs import CheckRuns
@@ -89,6 +90,7 @@ class LocalDriver:
             has_left=has_left,
         )
         self._credentials = CredentialRules(tokens)
+        self._schedule = HurriedSchedule(rng)
         self._runs = CheckRuns(
             state.node.name,
             reader,
@@ -97,6 +99,7 @@ class LocalDriver:
             followed=self._followed,
             token_of=self._token_of_check,
             dialer=Dialer(tls_for_checks),
+            schedule=self._schedule,
         )
         self._timed = asyncio.Event()
         self._seen: dict[str, HealthStatus] = {}
@@ -162,6 +165,7 @@ class LocalDriver:
 
         self._changes.open(take)
         self._push.load()
+        self._hurry_unknown_checks()
 
     async def change(self, make: Change) -> None:
         """Changes registrations. When it returns, the change is durable and normally in the catalog (see ``Push.wait_until_synced``). If it
@@ -240,6 +244,13 @@ class LocalDriver:
         else:
             self._results.store(self.state.checks().values(), self._wall())
         self._changes.close()
+
+    def _hurry_unknown_checks(self) -> None:
+        """Requests an early run of each check that is critical only for lack of a result, as after a crash or a leave."""
+        now = asyncio.get_running_loop().time()
+        for check_id, check in self.state.checks().items():
+            if check.status is HealthStatus.CRITICAL and not check.output:
+                self._schedule.hurry(check_id, now, is_urgent=False)
 
     def _token_of_check(self, check_id: str) -> str:
         check = self.state.check(check_id)

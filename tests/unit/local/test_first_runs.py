@@ -1,0 +1,45 @@
+"""Which checks run as soon as the agent has started."""
+
+import pytest
+from msgspec.structs import replace
+
+from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
+from rostra.local.checks import kinds
+from rostra.local.checks.outcome import Outcome
+from rostra.local.core import Definitions
+from tests.support.virtual_time import skip
+from tests.support.waiting import until
+
+from .running_driver import living
+
+YEAR_S = 365 * 86_400.0
+
+
+class Healthy:
+    async def run(self):
+        return Outcome(HealthStatus.PASSING, "open")
+
+
+@pytest.fixture(autouse=True)
+def healthy_targets(monkeypatch):
+    monkeypatch.setattr(kinds, "runner_for", lambda *_: Healthy())
+
+
+def yearly(name):
+    return Check("", name, name, definition=CheckDefinition(tcp="127.0.0.1:1", interval_s=YEAR_S))
+
+
+async def test_checks_without_a_result_do_not_wait_for_their_turn_after_a_restart(tmp_path):
+    async with living(tmp_path) as life:
+        await life.driver.change(lambda state, now: state.register_check(yearly("registered"), now))
+    async with living(tmp_path, definitions=Definitions([], [yearly("defined")])) as life:
+        await until(lambda: life.statuses == {"registered": "passing", "defined": "passing"})
+
+
+async def test_other_checks_wait_for_their_turn(tmp_path):
+    preset = replace(yearly("preset"), status=HealthStatus.WARNING)
+    async with living(tmp_path, definitions=Definitions([], [preset, yearly("unknown")])) as life:
+        await life.driver.change(lambda state, now: state.register_check(yearly("new"), now))
+        await until(lambda: life.statuses["unknown"] == "passing")
+        await skip(10.0)
+        assert life.statuses == {"preset": "warning", "unknown": "passing", "new": "critical"}
