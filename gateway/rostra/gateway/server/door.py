@@ -51,6 +51,8 @@ class Member(Protocol):
 
     def sweep(self, now: float) -> None: ...
 
+    def has_blocking_query(self) -> bool: ...
+
     def finish(self) -> bool: ...
 
     def hand_over(self) -> bool: ...
@@ -204,7 +206,9 @@ class Door:
         and all other requests get an error.
         ``has_successor``: another gateway serves the port, so blocking queries are answered too, and their clients ask that one."""
         self.is_closing = True
-        await self._await_end(self._connections, HAND_OVER_S if has_successor else self._drain_s)
+        # No request is on its way behind a blocking query. The port is already closed, so each needless wait prolongs a restart.
+        may_send = [each for each in self._connections if not each.has_blocking_query()]
+        await self._await_end(may_send, HAND_OVER_S if has_successor else self._drain_s)
         busy = [each for each in tuple(self._connections) if (each.hand_over() if has_successor else each.finish())]
         await self._await_end(busy, STOP_S)
         for connection in tuple(self._connections):

@@ -29,7 +29,7 @@ from rostra.gateway.server.door import Door
 from rostra.gateway.server.memo import MISSES, TRY_EVERY
 from rostra.gateway.server.refused_writes import log_refused_write
 from rostra.gateway.server.request_log import started
-from rostra.gateway.server.router import Head
+from rostra.gateway.server.router import Head, is_blocking
 
 MAX_HELD_BYTES: Final = 4096
 """A longer blocking query never waits for its turn."""
@@ -134,6 +134,10 @@ class HttpProtocol(asyncio.Protocol):
             self._current.cancel()
         self._queue = NO_QUEUE
         self._current = self._receiving = self._parser = None  # breaks reference cycles
+
+    def has_blocking_query(self) -> bool:
+        """Returns whether the request in progress is a blocking query."""
+        return self._current is not None and is_blocking(self._current.head)
 
     def finish(self) -> bool:
         """Ends the connection. Returns True if it ends only after the answer that a handler is making."""

@@ -104,10 +104,9 @@ class Router:
 
     def without_blocking(self, head: Head) -> Head | None:
         """The head of the same request that waits for no change. None if it is not a blocking query."""
-        parts = head.query.split(b"&")
-        kept = [part for part in parts if part.partition(b"=")[0] not in (b"index", b"hash")]
-        if head.method != "GET" or kept == parts:
+        if not is_blocking(head):
             return None
+        kept = [part for part in head.query.split(b"&") if not _makes_wait(part)]
         return self.head("GET", head.raw_path + b"?" + b"&".join(kept), head.headers)
 
     def form(self, head: Head) -> Form | None:
@@ -247,3 +246,12 @@ def _moved(head: Head, path: str) -> Answer:
     text = location.replace("&", "&amp;").replace('"', "&#34;").replace("'", "&#39;").replace("<", "&lt;").replace(">", "&gt;")
     body = f'<a href="{text}">Moved Permanently</a>.\n\n'.encode()
     return Answer(301, ((b"Content-Type", b"text/html; charset=utf-8"), where), body)
+
+
+def is_blocking(head: Head) -> bool:
+    """Returns whether the request is a blocking query."""
+    return head.method == "GET" and any(map(_makes_wait, head.query.split(b"&")))
+
+
+def _makes_wait(parameter: bytes) -> bool:
+    return parameter.partition(b"=")[0] in (b"index", b"hash")
