@@ -393,14 +393,14 @@ class LocalState:
         self._follow_aliases(now)
 
     def restore_status(self, check_id: str, status: HealthStatus, output: str, left_s: float, now: float) -> None:
-        """Restores the status from before a restart. A heartbeat expires in ``left_s`` seconds, or after the check's TTL if that is
-        less. The status of another check holds until its results reach a threshold."""
+        """Restores the status from before a restart, if the check appears within ``left_s`` seconds. A TTL starts again, because the
+        stopped agent may have missed a heartbeat. The status of another check holds until its results reach a threshold."""
         record = self._checks.get(check_id)
         if record is None and self._awaited_sources:
             self._early_statuses[check_id] = status, output, now + left_s
         elif record is not None and record.check.type not in (MAINTENANCE, STATED):
             if ttl_s := record.check.definition.ttl_s:
-                self._live_until(check_id, now + min(left_s, ttl_s))
+                self._live_until(check_id, now + ttl_s)
             else:
                 self._checks[check_id] = replace(record, successes=0)
             self._set(check_id, status, output, now)

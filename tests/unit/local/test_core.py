@@ -222,13 +222,13 @@ def test_a_ttl_check_that_was_never_told_anything_expires_without_a_last_output(
     assert local.checks()["mem"].output == "TTL expired"
 
 
-def test_what_a_ttl_check_was_told_before_a_restart_counts_for_what_is_left_of_its_time() -> None:
+def test_a_restart_gives_an_unexpired_heartbeat_a_full_ttl() -> None:
     local = state()
     local.register_check(ttl("mem", 10.0), 0.0)
     local.restore_status("mem", PASSING, "well", 3.0, 0.0)
-    local.tick(2.9)
+    local.tick(9.9)
     assert statuses(local) == {"mem": "passing"}
-    local.tick(3.0)
+    local.tick(10.0)
     assert statuses(local) == {"mem": "critical"}
 
 

@@ -1,4 +1,4 @@
-"""Which checks run as soon as the agent has started."""
+"""The checks of an agent that has just started."""
 
 import pytest
 from msgspec.structs import replace
@@ -10,7 +10,7 @@ from rostra.local.core import Definitions
 from tests.support.virtual_time import skip
 from tests.support.waiting import until
 
-from .running_driver import living
+from .running_driver import living, ttl
 
 YEAR_S = 365 * 86_400.0
 
@@ -22,7 +22,7 @@ class Healthy:
 
 @pytest.fixture(autouse=True)
 def healthy_targets(monkeypatch):
-    monkeypatch.setattr(kinds, "runner_for", lambda *_: Healthy())
+    monkeypatch.setattr(kinds, "runner_for", lambda definition, *_: Healthy() if definition.tcp else None)
 
 
 def yearly(name):
@@ -43,3 +43,12 @@ async def test_other_checks_wait_for_their_turn(tmp_path):
         await until(lambda: life.statuses["unknown"] == "passing")
         await skip(10.0)
         assert life.statuses == {"preset": "warning", "unknown": "passing", "new": "critical"}
+
+
+async def test_restarts_do_not_renew_a_stored_heartbeat(tmp_path):
+    async with living(tmp_path, wall=1000.0) as life:
+        await life.driver.change(lambda state, now: state.register_check(ttl("app", 30.0), now))
+        await life.driver.update_ttl("app", HealthStatus.PASSING, "")
+    for wall, status in ((1020.0, "passing"), (1040.0, "critical")):
+        async with living(tmp_path, wall=wall) as life:
+            assert life.statuses == {"app": status}
