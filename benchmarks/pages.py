@@ -11,6 +11,7 @@ from typing import Final
 import lost_leader_page
 import msgspec
 import plots
+import spring_page
 from row_names import (
     CONTAINERS,
     CPU_TIME,
@@ -83,6 +84,7 @@ def files(report: Report, root: Path) -> dict[str, str]:
         "README.md": headlines(report),
         f"{FOLDER}README.md": results(report),
         lost_leader_page.PAGE: _patroni(patroni),
+        spring_page.PAGE: spring(spring_page.read(root)),
     }
     for name, text in texts.items():
         before = (root / name).read_text()
@@ -99,6 +101,13 @@ def _heading(part: str) -> str:
 def _patroni(found: lost_leader_page.Results) -> str:
     trials = _table(("Leader failure", *lost_leader_page.CONTENDERS), lost_leader_page.lines(found))
     return f"{trials}\nMeasured on {found.about['date']} with rostra {found.about['rostra']} and Consul {found.about['Consul']}.\n"
+
+
+def spring(found: spring_page.Results) -> str:
+    """Returns a table for each measure of ``spring_failures.py``, followed by the environment."""
+    heads = ("Spring Cloud Consul, system, layout", *spring_page.SCENES)
+    tables = [f"### {measure}\n\n{_table(heads, spring_page.lines(found, measure))}" for measure in spring_page.MEASURES]
+    return "\n".join([*tables, "### Environment\n", _table(("Subject", "Value"), list(found.about.items()))])
 
 
 def results(report: Report) -> str:

@@ -4,6 +4,6 @@ import json
 import os
 
 
-def with_proxies():
+def with_proxies() -> dict[str, str]:
     """Returns the environment for such a command."""
     return {**os.environ, **json.loads(os.environ.get("PROXIES_FOR_DOWNLOADS", "{}"))}
