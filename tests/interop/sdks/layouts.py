@@ -19,7 +19,7 @@ acl {{
 }}"""
 DNS_TOKEN = f'-hcl=acl {{ tokens {{ dns = "{MANAGEMENT_TOKEN}" }} }}'
 """For the readiness check, which queries DNS. Consul 1.8.7 does not have this setting."""
-CHECK_RUNNER = f'-hcl=external_checks {{ enabled = true allow = ["127.0.0.1/32"] token = "{MANAGEMENT_TOKEN}" }}'
+CHECK_RUNNER = f'-hcl=external_checks {{ enabled = true allow = ["127.0.0.0/8"] token = "{MANAGEMENT_TOKEN}" }}'
 """Runs the HTTP checks of a replica's instances."""
 
 

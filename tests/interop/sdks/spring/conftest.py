@@ -2,11 +2,9 @@
 
 import pytest
 
-from tests.interop.sdks.layouts import LAYOUTS, MANAGEMENT_TOKEN
+from tests.interop.sdks.layouts import CHECK_RUNNER, LAYOUTS
 from tests.interop.sdks.spring.clients import RELEASES, Jvm
 from tests.interop.sdks.spring.scene import Scene
-
-RUNNER = f'-hcl=external_checks {{ enabled = true allow = ["127.0.0.0/8"] token = "{MANAGEMENT_TOKEN}" }}'
 
 
 @pytest.fixture(scope="session")
@@ -36,7 +34,7 @@ def layout(request):
 
 @pytest.fixture(scope="module")
 def cluster(layout, tmp_path_factory):
-    flags = [RUNNER] if layout == "replica" else []
+    flags = [CHECK_RUNNER] if layout == "replica" else []
     with LAYOUTS[layout](tmp_path_factory.mktemp(layout), *flags) as running:
         yield running
 
