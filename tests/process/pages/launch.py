@@ -21,13 +21,15 @@ NAMESPACE = ("unshare", "--user", "--map-root-user", "--net", "--uts", "--mount"
 LIMIT_S = 600
 
 
-def play(page, tmp_path):
+def play(page, tmp_path, *, examples=ROOT / "examples", variables=None):
+    """A page that builds an example gets a copy as ``examples``. ``variables`` are added to the reader's environment."""
     work = tmp_path / "work"
     work.mkdir()
     (work / ".venv").symlink_to(sys.prefix)
-    for name in ("examples", "proto", "docs"):
+    (work / "examples").symlink_to(examples)
+    for name in ("proto", "docs"):
         (work / name).symlink_to(ROOT / name)
-    environment = Program([]).environment_in(tmp_path)
+    environment = Program([]).environment_in(tmp_path) | (variables or {})
     environment["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), environment["PATH"], "/usr/sbin", "/sbin", str(BINARIES)])
     if subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("namespaces of our own are not allowed here")
