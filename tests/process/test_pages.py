@@ -16,8 +16,8 @@ SCENES = Path(__file__).parent / "pages" / "scenes"
 """Pages that stage a cluster for the steps of a guide, so that the guide need not."""
 PAGES = sorted((ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *SCENES.glob("*.md")))
 TRANSLATED = {ROOT / "docs" / "tutorial.zh.md": ROOT / "docs" / "tutorial.md"}
-PLAYED_ELSEWHERE = (ROOT / "docs" / "guides" / "operate" / "from-consul.md",)
-"""By tests/interop/migration, under Vault and Nomad."""
+PLAYED_ELSEWHERE = (ROOT / "docs" / "guides" / "operate" / "from-consul.md", ROOT / "docs" / "guides" / "use" / "spring.md")
+"""By tests/interop/migration, under Vault and Nomad, and by tests/interop/sdks, which has Maven."""
 PLAYED = [page for page in PAGES if page not in (*TRANSLATED, *PLAYED_ELSEWHERE) and any(True for _ in steps(page))]
 IN_CI = {ROOT / "README.md": [pytest.mark.ci], ROOT / "docs" / "tutorial.md": [pytest.mark.ci]}
 COMMANDS = ("sh", "console", "bash")
