@@ -50,17 +50,21 @@ def language() -> str:
 
 
 @pytest.fixture
-def dial(language: str) -> Iterator[Dial]:
+def caller_command(language: str) -> list[str]:
+    if language == "python":
+        return [sys.executable, str(HERE / "caller.py")]
+    if shutil.which("node") is None or not (LIBRARIES / "@grpc/grpc-js-xds").is_dir():
+        pytest.skip("needs Node.js and @grpc/grpc-js-xds: tests/interop/clients/install node")
+    return ["env", f"NODE_PATH={LIBRARIES}", "node", str(HERE / "caller.js")]
+
+
+@pytest.fixture
+def dial(caller_command: list[str]) -> Iterator[Dial]:
     """Starts a program whose control plane is the agent: ``dial(agent, "-zone=a")``."""
-    command = [sys.executable, str(HERE / "caller.py")]
-    if language == "node":
-        if shutil.which("node") is None or not (LIBRARIES / "@grpc/grpc-js-xds").is_dir():
-            pytest.skip("needs Node.js and @grpc/grpc-js-xds: tests/interop/clients/install node")
-        command = ["env", f"NODE_PATH={LIBRARIES}", "node", str(HERE / "caller.js")]
     with ExitStack() as started:
 
         def start(agent: Deployment, *flags: str) -> Caller:
-            caller = Caller(agent.cli("xds", "bootstrap", f"-grpc-addr={agent.grpc_address}", *flags), command)
+            caller = Caller(agent.cli("xds", "bootstrap", f"-grpc-addr={agent.grpc_address}", *flags), caller_command)
             started.callback(caller.stop)
             return caller
 
