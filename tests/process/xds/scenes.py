@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.support.waiting import eventually
 
-from ..harness.defaults import STABLE_LEADER
+from ..harness.defaults import SOON_S, STABLE_LEADER
 from ..harness.deployment import HOST, TRUSTING, Deployment, Ports
 from ..tls.pki import Pki
 from .backends import Backend
@@ -126,6 +126,27 @@ def weights_and_zones_apply(node, dial, backends):
     for name in "ab":
         node.api.deregister(f"node-{name}")
     only(near, "c")
+
+
+def a_zone_drains_and_returns(node, dial, backends):
+    """Each step changes the priorities of the localities, and one locality has only a draining instance."""
+    a, b, _ = backends
+    register(node, a, zone="east")
+    register(node, b, zone="west")
+    caller = dial(node, "-zone=east")
+    caller.do("hold", "web")
+    eventually(a.is_holding.is_set, SOON_S, "the call has reached the local zone")
+    caller.do("load", "web")
+    load_reaches(caller, "a")
+    maintenance = {"Node": "node-a", "CheckID": "_node_maintenance", "Name": "maintenance", "Status": "critical"}
+    node.api.register("node-a", HOST, SkipNodeUpdate=True, Check=maintenance)
+    only(caller, "b")
+    load_reaches(caller, "b")
+    a.release.set()
+    assert caller.do("held") == "a"
+    node.api.put("/v1/catalog/deregister", {"Node": "node-a", "CheckID": "_node_maintenance"}).raise_for_status()
+    only(caller, "a")
+    assert caller.do("stop")["errors"] == {}
 
 
 def the_agent_restarts(start_durable, dial, backends):

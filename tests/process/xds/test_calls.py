@@ -57,6 +57,10 @@ def test_weights_share_the_calls_and_the_near_zone_comes_first(node: Deployment,
     scenes.weights_and_zones_apply(node, dial, backends)
 
 
+def test_no_call_fails_while_a_zone_drains_and_returns(node: Deployment, dial: Dial, backends: Backends) -> None:
+    scenes.a_zone_drains_and_returns(node, dial, backends)
+
+
 @pytest.mark.parametrize("language", ["python", "node"])
 def test_a_restart_of_the_agent_fails_no_call(start_durable: Start, dial: Dial, backends: Backends) -> None:
     scenes.the_agent_restarts(start_durable, dial, backends)
