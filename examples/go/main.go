@@ -6,6 +6,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log"
@@ -16,12 +17,15 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	rostrav1 "rostra/v1"
+	"example.com/discover/rostrav1"
 )
+
+//go:generate sh generate.sh
 
 func main() {
 	log.SetFlags(0)
@@ -35,9 +39,9 @@ func main() {
 		port, err := strconv.ParseUint(args[2], 10, 16)
 		must(err)
 		service := &rostrav1.Service{Id: args[1] + "-" + args[2], Name: args[1], Port: uint32(port)}
-		answer, err := rostrav1.NewAgentServiceClient(conn).RegisterService(short, &rostrav1.RegisterServiceRequest{Service: service})
+		response, err := rostrav1.NewAgentServiceClient(conn).RegisterService(short, &rostrav1.RegisterServiceRequest{Service: service})
 		must(err)
-		fmt.Println("registered", answer.ServiceId)
+		fmt.Println("registered", response.ServiceId)
 	case len(args) == 2 && args[0] == "find":
 		show(args[1], find(short, conn, args[1]))
 	case len(args) == 2 && args[0] == "watch":
@@ -50,20 +54,17 @@ func main() {
 	}
 }
 
-// connect uses Dial and WithInsecure, which old and new versions of gRPC have.
 func connect() *grpc.ClientConn {
-	address, security := os.Getenv("CONSUL_GRPC_ADDR"), grpc.WithInsecure()
-	if address == "" {
-		address = "127.0.0.1:8502"
-	}
-	if authority := os.Getenv("CONSUL_CACERT"); authority != "" {
-		tls, err := credentials.NewClientTLSFromFile(authority, os.Getenv("CONSUL_TLS_SERVER_NAME"))
+	address := cmp.Or(os.Getenv("CONSUL_GRPC_ADDR"), "127.0.0.1:8502")
+	security := insecure.NewCredentials()
+	if caFile := os.Getenv("CONSUL_CACERT"); caFile != "" {
+		tls, err := credentials.NewClientTLSFromFile(caFile, os.Getenv("CONSUL_TLS_SERVER_NAME"))
 		must(err)
-		security = grpc.WithTransportCredentials(tls)
+		security = tls
 	}
 	// Without pings, a watch on a frozen or unreachable agent never fails.
 	pings := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second})
-	conn, err := grpc.Dial(address, security, pings)
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(security), pings)
 	must(err)
 	return conn
 }
@@ -123,7 +124,7 @@ func watchKey(ctx context.Context, conn *grpc.ClientConn, request *rostrav1.Watc
 	}
 }
 
-// keepOpen starts a watch again while the agent is away or busy. Other errors, such as a deleted token, end the program.
+// keepOpen restarts a watch while the agent is unavailable or busy. Other errors, such as a deleted token, exit the program.
 func keepOpen(watch func() error) {
 	for {
 		err := watch()

@@ -16,7 +16,7 @@ from tests.support.waiting import eventually
 
 from ..interop.access.agents import ACL, ROOT
 from ..interop.backup.snapshots import ask, consul_snapshot
-from ..interop.grpc_programs.programs import go_program, pointed, running
+from ..interop.grpc_programs.programs import node_program, pointed, running
 from ..process.admission.secrets import init, token_in
 from ..process.deploy.previous import NoHistory, commit_of, prepared_version
 from .conftest import HOST, visiting
@@ -67,12 +67,12 @@ def test_a_person_logs_in_finds_who_broke_a_key_and_restores_it(tabs: BrowserCon
         server.cli("kv", "history", "enable", "config/")
         server.cli("kv", "put", KEY, GOOD)
         shop = create(server.api, "token", Policies=[{"Name": "config"}])
-        program = pointed(go_program(tmp_path / "go"), f"{client.host}:{site.ports.grpc}", shop["SecretID"])
+        program = pointed(node_program(tmp_path / "nodejs"), f"{client.host}:{site.ports.grpc}", shop["SecretID"])
         with running(program, tmp_path, "key", KEY) as watcher:
 
             def has_seen(*values: str) -> None:
                 wanted = [value.splitlines()[1] for value in values]
-                eventually(lambda: [line for line in watcher.lines if "database" in line] == wanted, SOON_S, "the Go program has them")
+                eventually(lambda: [line for line in watcher.lines if "database" in line] == wanted, SOON_S, "the Node.js program has them")
                 eventually(lambda: read(old) == values[-1], SOON_S, "the old agent has the value")
 
             has_seen(GOOD)

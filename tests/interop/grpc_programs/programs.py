@@ -1,10 +1,9 @@
-"""Builds and starts the programs of ``examples/go`` and ``examples/node``, with the contracts that ``rostra proto`` writes."""
+"""Starts the gRPC examples, and prepares the one for Node.js. tests/interop/sdks/grpc builds those for Go and Java."""
 
 from __future__ import annotations
 
 import os
 import shutil
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -14,11 +13,9 @@ import pytest
 
 from tests.process.harness.program import Program, this_rostra
 from tests.process.harness.running import Running
-from tests.support.pressure import stretched
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 INSTALL = "tests/interop/clients/install"
-GO_LIBRARIES = Path("/usr/share/gocode")
 NODE_LIBRARIES = Path(os.environ.get("ROSTRA_CLIENT_LIBRARIES") or Path.home() / ".cache" / "rostra-clients") / "node_modules"
 
 
@@ -27,30 +24,6 @@ def write_contracts(folder: Path) -> list[str]:
     done = this_rostra().run(folder, "proto", str(folder / "proto"))
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()
-
-
-def go_program(folder: Path) -> Program:
-    """Builds it in ``folder``. Skips the test if Go or gRPC is missing."""
-    has_tools = all(map(shutil.which, ("go", "protoc", "protoc-gen-go", "protoc-gen-go-grpc")))
-    if not has_tools or not (GO_LIBRARIES / "src/google.golang.org/grpc").is_dir():
-        pytest.skip(f"needs Go with gRPC, and protoc: {INSTALL} grpc_go")
-    sources, built = folder / "src", folder / "discover"
-    sources.mkdir(parents=True)
-    environment = {**os.environ, "GO111MODULE": "off", "GOPATH": f"{folder}:{GO_LIBRARIES}"}
-    for command in (
-        ["protoc", f"-I{folder}/proto", f"--go_out={sources}", f"--go-grpc_out={sources}", *write_contracts(folder)],
-        [
-            "go",
-            "build",
-            "-gcflags=rostra/v1=-N -l -dwarf=false",
-            "-ldflags=-s -w",
-            "-o",
-            built,
-            EXAMPLES / "go/main.go",
-        ],  # in half the time
-    ):
-        subprocess.run(command, env=environment, check=True, timeout=stretched(200))
-    return Program([str(built)])
 
 
 def node_program(folder: Path) -> Program:

@@ -1,4 +1,4 @@
-"""The programs in Go and Node.js, at a server and a client agent of a cluster with access control and TLS."""
+"""The gRPC examples in Node.js and Python. tests/interop/sdks/grpc runs the same scenes with those in Go and Java."""
 
 from __future__ import annotations
 
@@ -12,14 +12,9 @@ from tests.process.harness.defaults import SOON_S
 from tests.process.harness.program import Program, this_rostra
 
 from . import scenes
-from .programs import EXAMPLES, go_program, node_program, pointed, running, write_contracts
+from .programs import EXAMPLES, node_program, pointed, running, write_contracts
 
 pytestmark = [pytest.mark.process, pytest.mark.interop]
-
-
-@pytest.fixture(scope="module")
-def go(tmp_path_factory: pytest.TempPathFactory) -> Program:
-    return go_program(tmp_path_factory.mktemp("go"))
 
 
 @pytest.fixture(scope="module")
@@ -31,14 +26,11 @@ def python(example: str) -> Program:
     return Program([sys.executable, str(EXAMPLES / example)], this_rostra().environment)
 
 
-@pytest.mark.parametrize("language", ["go", "nodejs"])
-def test_a_program_registers_finds_and_watches_until_its_token_is_deleted(
-    language: str, request: pytest.FixtureRequest, tmp_path: Path
-) -> None:
-    scenes.registers_finds_and_watches_until_its_token_is_deleted(request.getfixturevalue(language), tmp_path)
+def test_a_program_registers_finds_and_watches_until_its_token_is_deleted(nodejs: Program, tmp_path: Path) -> None:
+    scenes.registers_finds_and_watches_until_its_token_is_deleted(nodejs, tmp_path)
 
 
-def test_the_examples_notice_a_frozen_agent_and_resume(go: Program, nodejs: Program, tmp_path: Path) -> None:
+def test_the_examples_notice_a_frozen_agent_and_resume(nodejs: Program, tmp_path: Path) -> None:
     python_examples = [
         (python("watch_service.py"), ["web"], "127.0.0.10:80"),
         (python("watch_config.py"), ["color"], "green"),
@@ -46,13 +38,12 @@ def test_the_examples_notice_a_frozen_agent_and_resume(go: Program, nodejs: Prog
         (python("watch_members.py"), [], "MEMBER_STATUS_ALIVE"),
         (python("elect_leader.py"), ["leader", "one"], "one (follows|leads)"),
     ]
-    scenes.watches_resume_after_a_frozen_agent(tmp_path, [go, nodejs], python_examples)
+    scenes.watches_resume_after_a_frozen_agent(tmp_path, [nodejs], python_examples)
 
 
-def test_the_examples_resume_after_the_status_that_a_proxy_gives_a_broken_stream(go: Program, nodejs: Program, tmp_path: Path) -> None:
+def test_the_examples_resume_after_the_status_that_a_proxy_gives_a_broken_stream(nodejs: Program, tmp_path: Path) -> None:
     with scenes.broken_proxy() as address:
-        others = [(pointed(each, address), "watch", "web") for each in (go, nodejs)]
-        for program, *arguments in ((python("watch_service.py"), "web", address), *others):
+        for program, *arguments in ((python("watch_service.py"), "web", address), (pointed(nodejs, address), "watch", "web")):
             with running(program, tmp_path, *arguments) as watch:
                 watch.wait_for_line("trying again", SOON_S)
 
