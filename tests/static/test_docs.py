@@ -174,7 +174,7 @@ def test_limits_of_testing_stand_only_under_tested_platforms():
     assert {name: found for name, text in operator_pages().items() if (found := remark.findall(text))} == {}
 
 
-@pytest.mark.parametrize("offer", ["Alpine", "Grafana", "Keycloak", "networkPolicy", "rootless", "grpc-xds"])
+@pytest.mark.parametrize("offer", ["Alpine", "Grafana", "Keycloak", "networkPolicy", "rootless", "Ruby and PHP"])
 def test_a_page_with_an_untested_offer_links_to_tested_platforms(offer):
     pages = {name: text for name, text in operator_pages().items() if offer.lower() in text.lower()}
     assert pages

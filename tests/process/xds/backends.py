@@ -18,14 +18,17 @@ HOLD_S = 30.0
 class Backend(grpc.GenericRpcHandler):
     """One server. ``Who`` answers its name at once, ``Hold`` after ``release`` is set."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, credentials: grpc.ServerCredentials | None = None) -> None:
         self.name = name
         self.port = free_port()
         self.is_holding = threading.Event()
         self.release = threading.Event()
         self._server = grpc.server(futures.ThreadPoolExecutor(4))
         self._server.add_generic_rpc_handlers((self,))
-        self._server.add_insecure_port(f"{HOST}:{self.port}")
+        if credentials is None:
+            self._server.add_insecure_port(f"{HOST}:{self.port}")
+        else:
+            self._server.add_secure_port(f"{HOST}:{self.port}", credentials)
         self._server.start()
 
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any]:
