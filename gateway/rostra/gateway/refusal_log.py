@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from rostra.common.telemetry.log_limit import LogLimit
+from rostra.common.log_limit import LogLimit
 from rostra.hidden import without_credentials
 
 log = logging.getLogger("rostra.gateway")

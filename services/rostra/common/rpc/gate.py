@@ -13,11 +13,11 @@ from urllib.parse import unquote
 import grpc
 from prometheus_client import Counter
 
+from rostra.common.log_limit import LogLimit
 from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.who_may_call import Listener, Only, Peer, Right, Who, offered
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
-from rostra.common.telemetry.log_limit import LogLimit
 from rostra.errors import PermissionDenied, RostraError
 
 log = logging.getLogger("rostra.rpc")

@@ -5,7 +5,7 @@ import logging
 
 import pytest
 
-from rostra.common.telemetry.log_limit import INTERVAL_S
+from rostra.common.log_limit import INTERVAL_S
 from rostra.gateway.refusal_log import HEARTBEAT, MAX_ID_LENGTH, MAX_LINES, REGISTRATION, RefusalLog
 from rostra.gateway.server.refused_writes import EVENTS
 from rostra.gateway.settings import Limits
