@@ -11,6 +11,7 @@ Each folder imports only those above it:
 ``grpc_port`` the gRPC port for clients
 
 ``traffic``  the requests, errors and latencies of the last minutes
+``refusal_log`` logs refused registrations and heartbeats
 ``routes``   collects the routes that ``api`` and ``console`` export
 ``openapi``  the API description, and the page at ``/``
 ``role``     builds the gateway from its ``settings``; ``metrics`` has its Prometheus metrics

@@ -35,6 +35,8 @@ Single modules:
 ``memory_files``    files for secrets, which are in no folder
 ``shared_folder``   where rostra's files are in a data folder of Consul
 ``text_files``      decodes text files; ``document`` parses HCL and JSON, ``durations`` durations, ``base64_text`` base64
+``typed_text``      preserves the bytes of command-line text
+``log_limit``       limits the log lines that clients can cause
 ``private_keys``    parses a private key in PEM
 ``beats``           periodic work that shares its wake-ups
 ``part``            the base of what a process runs beside its roles

@@ -12,5 +12,6 @@
 ``gossip_servicer``     GossipService, filtered by the token
 ``consensus_servicer``  ConsensusService: the leader and the servers
 ``replica_servicer``    AgentService and sessions without a node; ``client_address`` selects a virtual node
+``refused_writes``      passes refused registrations and heartbeats to the refusal log
 ``alternatives``        what to use instead of internal methods
 """

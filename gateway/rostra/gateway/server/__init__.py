@@ -15,4 +15,5 @@
 ``clients``      the limits on the connections of one address
 ``long_queries`` the limit on the memory of blocking queries with long heads
 ``request_log``  logs each answered request
+``refused_writes`` passes refused registrations and heartbeats to the refusal log
 """
