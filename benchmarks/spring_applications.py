@@ -20,7 +20,7 @@ from tests.support.waiting import eventually
 
 PROJECT: Final = Path(__file__).with_name("spring")
 CALLER_PORT: Final = 9000
-INSTANCE_PORTS: Final = (9001, 9002, 9003)
+INSTANCE_PORTS: Final = (9001, 9002, 9003, 9004)
 CHECK_INTERVAL_S: Final = 1.0
 """As in ``application.properties``."""
 POLL_S: Final = 0.005

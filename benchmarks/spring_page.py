@@ -14,9 +14,10 @@ SAMPLES: Final = "docs/benchmarks/spring.json"
 VERSIONS: Final = ("5.1", "5.0", "4.3")
 OURS, CONSUL = "rostra", "Consul"
 CLIENT_AGENT, FIVE_PROCESSES, REPLICA = LAYOUTS = ("agent", "five-processes", "replica")
-AGENT_RESTARTED, AGENT_KILLED, INSTANCE_STOPPED, INSTANCE_KILLED, LEADER_KILLED = SCENES = (
+AGENT_RESTARTED, AGENT_KILLED, INSTANCE_DRAINED, INSTANCE_STOPPED, INSTANCE_KILLED, LEADER_KILLED = SCENES = (
     "Agent restarted",
     "Agent killed",
+    "Instance drained",
     "Instance stopped",
     "Instance killed",
     "Leader killed",

@@ -83,28 +83,31 @@ class Stage:
 
     def _prepare(self, scene: str, phase: float) -> Callable[[], None]:
         """Waits for the moment of the fault, and returns the function that causes it."""
+        drained, stopped, killed, *_ = self.instances
+        if scene == page.INSTANCE_DRAINED:
+            return partial(self._drain_instance, drained)
         if scene == page.INSTANCE_STOPPED:
-            return partial(self._stop_instance, self.instances[0])
+            return partial(self._stop_instance, stopped, signal.SIGTERM)
         if scene == page.INSTANCE_KILLED:
-            self.instances[1].wait_for_check()
+            killed.wait_for_check()
             time.sleep(phase * CHECK_INTERVAL_S)
-            return partial(self._kill_instance, self.instances[1])
+            return partial(self._stop_instance, killed, signal.SIGKILL)
         if scene == page.LEADER_KILLED:
             self.cluster.wait_until_healthy()
             leader = eventually(self.cluster.leader, START_S, "there is a leader")
             return partial(leader.processes[-1].stop, signal.SIGKILL)
         return partial(self._restart_agent, signal.SIGTERM if scene == page.AGENT_RESTARTED else signal.SIGKILL)
 
-    def _stop_instance(self, instance: Application) -> None:
+    def _drain_instance(self, instance: Application) -> None:
         """Enables maintenance mode first. Spring's ``OUT_OF_SERVICE`` would too, but version 4.3 sends that request without a token."""
         self.in_service -= {instance.port}
         self.cluster.agent.send("PUT", f"/v1/agent/service/maintenance/web-{instance.port}?enable=true")
         time.sleep(DRAIN_S)
         instance.process.stop(signal.SIGTERM)
 
-    def _kill_instance(self, instance: Application) -> None:
+    def _stop_instance(self, instance: Application, number: signal.Signals) -> None:
         self.in_service -= {instance.port}
-        instance.process.stop(signal.SIGKILL)
+        instance.process.stop(number)
 
     def _restart_agent(self, number: signal.Signals) -> None:
         process = self.cluster.agent.processes[-1]

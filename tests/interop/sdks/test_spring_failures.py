@@ -28,5 +28,5 @@ def test_calls_recover_from_each_fault_and_none_fails_needlessly(tmp_path, monke
 
     failed_calls = {trial.scene: trial.failed_calls for trial, _ in played}
     assert list(failed_calls) == list(page.SCENES)
-    assert failed_calls[page.INSTANCE_STOPPED] == failed_calls[page.LEADER_KILLED] == 0, played
+    assert failed_calls[page.INSTANCE_DRAINED] == failed_calls[page.LEADER_KILLED] == 0, played
     assert failed_calls[page.AGENT_RESTARTED] > 0, "the benchmark must notice a failed call"
