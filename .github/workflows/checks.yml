@@ -74,7 +74,7 @@ jobs:
         stage: >-
           ${{ fromJSON(github.event_name == 'schedule'
           && '["static", "site", "quick", "unit", "samples", "released", "faults", "security", "operations", "sequences", "process",
-          "interop", "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all", "seeds"]'
+          "interop", "sdks", "browser", "containers", "matrix", "chart", "workloads", "package", "slow_clock", "released_all", "seeds"]'
           || '["static", "site", "quick", "unit", "samples", "released"]') }}
     steps:
       - uses: actions/checkout@v4
@@ -83,6 +83,13 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - if: matrix.stage == 'sdks'
+        uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          cache: false
+      - if: matrix.stage == 'sdks'
+        run: apt-get update && apt-get install -y --no-install-recommends openjdk-17-jdk-headless maven
       - run: git config --system --add safe.directory "$PWD"
       - run: tests/support/install-peers >> "$GITHUB_PATH" && .ci/install packages
       - run: .ci/run ${{ matrix.stage }}
