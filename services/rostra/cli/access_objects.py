@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from rostra.cli import access_text
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Query, path_of
-from rostra.errors import BadRequest, NotFound
+from rostra.errors import UNKNOWN_TOKEN, BadRequest, NotFound
 
 ID_LENGTH = 36
 SHOWN_LENGTH = 8
@@ -57,7 +57,8 @@ class AccessObjects:
         answer = self._api.ask("GET", self._path(key), doing, query=query, accepted=(OK, NOT_FOUND))
         if answer.status == NOT_FOUND:
             field = "name" if self._kind.key == "Name" else "ID"
-            raise NotFound(f'{self._kind.name.capitalize()} not found with {field} "{self._shown(key)}"')
+            detail = f" ({UNKNOWN_TOKEN})" if UNKNOWN_TOKEN.encode() in answer.body else ""  # scripts match this text
+            raise NotFound(f'{self._kind.name.capitalize()} not found with {field} "{self._shown(key)}"{detail}')
         found: Object = json.loads(answer.body)
         return found
 

@@ -253,8 +253,10 @@ def masked_text(text: str) -> str:
 
 
 def as_before(line: str, answer: tuple[int, Any]) -> tuple[int, Any]:
-    """Without what later versions of Consul have added to lists, and the type of auth method that only Consul Enterprise has."""
+    """Without what later versions of Consul have changed, and the type of auth method that only Consul Enterprise has."""
     status, items = answer
+    if status == 404 and items.endswith(": ACL not found"):
+        return 403, "ACL not found"
     if isinstance(items, str):
         return status, items.replace("[jwt kubernetes oidc]", "[jwt kubernetes]")
     if not isinstance(items, list):

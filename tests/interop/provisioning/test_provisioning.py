@@ -67,6 +67,15 @@ def records(address: str) -> dict[str, Any]:
         }
 
 
+def delete_records(address: str, *descriptions: str) -> None:
+    """Deletes the tokens and policies with these descriptions."""
+    with httpx.Client(base_url=f"http://{address}/v1/acl/", headers={"X-Consul-Token": ROOT}, trust_env=False, timeout=30) as client:
+        for kind, listing, key in (("token", "tokens", "AccessorID"), ("policy", "policies", "ID")):
+            for record in client.get(listing).json():
+                if record["Description"] in descriptions:
+                    client.delete(f"{kind}/{record[key]}").raise_for_status()
+
+
 def test_ansible(agents: dict[str, str], public_key: str, tmp_path: Path) -> None:
     playbook = TOOLS / "ansible" / "bin" / "ansible-playbook"
     if not playbook.exists():
@@ -93,9 +102,9 @@ def test_terraform(agents: dict[str, str], public_key: str, tmp_path: Path) -> N
     run([str(terraform), "init", f"-plugin-dir={TOOLS / 'terraform' / 'plugins'}"], tmp_path, **common)
     before = records(agents["rostra"])
 
-    def change(what: str, name: str) -> list[str]:
+    def change(what: str, name: str, *options: str) -> list[str]:
         """What was added, changed and destroyed."""
-        command = [str(terraform), what, "-auto-approve", "-input=false", "-no-color", f"-state={name}.tfstate"]
+        command = [str(terraform), what, "-auto-approve", "-input=false", "-no-color", f"-state={name}.tfstate", *options]
         return re.findall(r"(\d+) (?:added|changed|destroyed)", run(command, tmp_path, **common, CONSUL_HTTP_ADDR=agents[name]))
 
     assert [change("apply", name) for name in agents] == [["6", "0", "0"]] * 2
@@ -103,3 +112,9 @@ def test_terraform(agents: dict[str, str], public_key: str, tmp_path: Path) -> N
     assert change("apply", "rostra") == ["0", "0", "0"]
     assert change("destroy", "rostra") == ["6"]
     assert records(agents["rostra"]) == before
+
+    only_token = "-target=consul_acl_token.warehouse"
+    assert change("apply", "rostra", only_token) == ["3", "0", "0"]
+    delete_records(agents["rostra"], "Warehouse", "Keys of the warehouse")
+    assert change("apply", "rostra", only_token) == ["2", "1", "0"], "the token and the policy are created again, and the role is linked"
+    assert change("destroy", "rostra") == ["3"]

@@ -216,13 +216,6 @@ DIFFERENCES: Final = [
         token=UNKNOWN_TOKEN,
     ),
     Difference(
-        "an unknown token or policy in `GetAclRecord`",
-        "AclService/GetAclRecord",
-        {"kind": "ACL_KIND_POLICY", "id": UUID},
-        "NOT_FOUND",
-        "403",
-    ),
-    Difference(
         "`SetAutopilot` with an outdated index",
         "CatalogService/SetAutopilot",
         {"change": {"configuration": {}, "only_at_index": 1}},

@@ -68,6 +68,14 @@ def test_an_error_does_not_repeat_a_secret_that_is_given_as_an_id(rostra: Rostra
     assert SECRET[8:] not in outcome.err
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("status", [403, 404])
+def test_a_missing_token_is_reported_with_the_text_that_scripts_match(rostra: Rostra, agent: FakeAgent, status: int) -> None:
+    agent.answers[f"GET /v1/acl/token/{SECRET}"] = (status, "ACL not found")
+    outcome = rostra("acl", "token", "read", "-accessor-id", SECRET)
+    assert (outcome.code, "ACL not found" in outcome.err) == (exits.FAILED, True)
+
+
 def test_a_request_that_the_default_policy_allows_is_explained(rostra: Rostra, agent: FakeAgent) -> None:
     agent.answers[EXPLAIN] = {"Allowed": True, "Decisions": [BY_DEFAULT]}
     outcome = rostra("acl", "explain", "GET", "/v1/operator/raft/configuration")

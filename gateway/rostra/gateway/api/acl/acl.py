@@ -27,7 +27,7 @@ from rostra.gateway.api.base.refusals import refused_as_in_consul
 from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE, NO_RIGHTS
 from rostra.gateway.api.base.route import DEFAULT_PLACE, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
-from rostra.gateway.http.answer import Answer, Header, HttpError, header_text
+from rostra.gateway.http.answer import Answer, Header, HttpError, header_text, text_answer
 from rostra.gateway.http.bodies import Body
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
@@ -183,9 +183,7 @@ class AclEndpoints(AclSubject):
         try:
             result = await self._wait(self._asked(request).get(kind, record_id, options, name=name), options)
         except NotFound:
-            if kind in (AccessKind.POLICY, AccessKind.TOKEN):
-                raise PermissionDenied(ACL_NOT_FOUND) from None
-            return Answer(404)
+            return _missing(kind)
         return self._json(request, acl_record(result.value), _read_headers(result))
 
     async def _expanded(self, request: Request, accessor_id: str, secret: str = "") -> Answer:
@@ -194,7 +192,9 @@ class AclEndpoints(AclSubject):
         try:
             result = await self._wait(self._asked(request).expanded(accessor_id, options), options)
         except NotFound:
-            raise PermissionDenied(ACL_NOT_FOUND) from None
+            if secret:  # the caller's own token has just been deleted
+                raise PermissionDenied(ACL_NOT_FOUND) from None
+            return _missing(AccessKind.TOKEN)
         token, expansion = result.value
         return self._json(request, expanded_record(replace(token, secret_id=secret or token.secret_id), expansion), _read_headers(result))
 
@@ -210,6 +210,14 @@ class AclEndpoints(AclSubject):
 
 def _is_own_token(kind: AccessKind, request: Request) -> bool:
     return kind is AccessKind.TOKEN and request.tail == "self"
+
+
+def _missing(kind: AccessKind) -> Answer:
+    """The response for a record that does not exist. Clients written for Consul before 1.15, which returned 403 for a policy or a token,
+    search the text for ``ACL not found``."""
+    if kind in (AccessKind.POLICY, AccessKind.TOKEN):
+        return text_answer(404, f"Requested {kind.name.lower()} does not exist: {ACL_NOT_FOUND}")
+    return Answer(404)
 
 
 def _required(name: str, what: str) -> str:

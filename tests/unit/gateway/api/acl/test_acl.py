@@ -53,6 +53,16 @@ async def test_a_token_is_bootstrapped_and_shows_itself(guarded: World) -> None:
     assert (nobody.status, nobody.text) == (403, "ACL not found")
 
 
+@pytest.mark.ci
+@pytest.mark.parametrize("path", ["policy/name/absent", f"policy/{ID}", f"token/{ID}", f"token/{ID}?expanded"])
+async def test_a_missing_record_is_404_and_an_unknown_secret_is_403(guarded: World, path: str) -> None:
+    secret = (await made(guarded, "bootstrap", ""))["SecretID"]
+    missing = await guarded.get(f"/v1/acl/{path}", {"X-Consul-Token": secret})
+    assert (missing.status, missing.text.endswith("ACL not found")) == (404, True)
+    unknown = await guarded.get(f"/v1/acl/{path}", {"X-Consul-Token": ID})
+    assert (unknown.status, unknown.text) == (403, "ACL not found")
+
+
 async def test_what_a_client_reads_it_may_write_back(guarded: World) -> None:
     """As provisioning tools do."""
     await made(guarded, "policy", '{"Name":"p1"}')
