@@ -117,6 +117,7 @@ def test_only_what_would_open_something_is_refused_and_says_what_to_write() -> N
         ("limits { rpc_max_conns_per_client = 100 }", False),
         ('server_rejoin_age_max = "168h"', False),
         ("feature_gates { bootstrap { some-feature = true } }", False),
+        ('version = "1.22.0"', False),
         ("telemetry { certificate { enabled = true warning_threshold_days = 30 } }", False),
         ('federation_state_anti_entropy_sync_interval = "5s"', False),
         ('config_entries { bootstrap { kind = "proxy-defaults" name = "global" } }', False),

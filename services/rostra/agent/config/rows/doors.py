@@ -150,6 +150,7 @@ MESH = (
     Key(HARMLESS, "primary_gateways_interval", DURATION, 30.0, "Interval between attempts to reach them.", note=NO_MESH),
     Key(HARMLESS, "federation_state_anti_entropy_sync_interval", DURATION, 0.0, "Interval of the mesh gateways' sync.", note=NO_MESH),
     Key(HARMLESS, "feature_gates", Kind.TABLE, None, "Switches for Consul's optional features.", note="rostra has no feature gates"),
+    Key(HARMLESS, "version", STRING, "", "The version that the agent reports.", note="it is accepted for Go's sdk/testutil"),
     Key(HARMLESS, "disable_anonymous_signature", BOOL, True, "Omit the ID from update checks.", note=NO_PHONE),
     Key(HARMLESS, "disable_update_check", BOOL, True, "No update checks.", note=NO_PHONE),
     Key(HARMLESS, "disable_remote_exec", BOOL, True, "Disable remote execution over gossip.",
