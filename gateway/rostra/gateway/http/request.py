@@ -30,7 +30,9 @@ READ_PARAMETERS: Final = ("dc", "stale", "consistent", "leader", "max_stale", "i
 """Query parameters of every read of the catalog, health, keys and sessions."""
 _OPTIONS: Final = frozenset({"wait", "index", "stale", "consistent", "cached", "max_stale"})
 """Those that ``read_options`` looks at."""
-_PLACES: Final = frozenset({"partition", "sg", "peer"})
+_SAMENESS_GROUP: Final = ("sg", "sameness-group")
+"""The documented name of this parameter, and the one that Go's client sends."""
+_PLACES: Final = frozenset({"partition", "peer", *_SAMENESS_GROUP})
 _NOTE: Final = re.compile(r"(?:^|&)note=[^&]*")
 
 
@@ -223,8 +225,9 @@ def check_partition(request: Request) -> None:
         return
     if request.parameters.get("partition") not in ("", "default"):
         raise HttpError(400, f"Bad request: Invalid query parameter: {_PARTITION.format('partition')}")
-    if request.parameters.get("sg"):
-        raise HttpError(400, 'Bad request: Invalid query parameter: "sg" - Sameness groups are a Consul Enterprise feature')
+    for name in _SAMENESS_GROUP:
+        if request.parameters.get(name):
+            raise HttpError(400, f'Bad request: Invalid query parameter: "{name}" - Sameness groups are a Consul Enterprise feature')
     if request.parameters.get("peer"):
         raise HttpError(400, 'Bad request: Invalid query parameter: "peer" - rostra does not have cluster peering')
 

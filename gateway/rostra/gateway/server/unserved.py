@@ -16,12 +16,19 @@ UNSERVED: Final = {
     "/v1/health/connect": "the service mesh",
     "/v1/health/ingress": "the service mesh",
     "/v1/exported-services": "cluster peering",
+    "/v1/imported-services": "cluster peering",
     "/v1/peering": "cluster peering",
     "/v1/peerings": "cluster peering",
+    "/v1/namespace": "namespaces",
+    "/v1/namespaces": "namespaces",
+    "/v1/partition": "admin partitions",
+    "/v1/partitions": "admin partitions",
+    "/v1/internal/service-virtual-ip": "the service mesh",
     "/v1/internal": "the console's private API",
     "/v1/agent/metrics/certificates": "this summary of certificates, whose expiry is in /v1/agent/metrics",
     "/v1/agent/metrics": "metrics as a stream",
     "/v1/operator": "this operator command",
+    "/debug/pprof": "Go's runtime profiles",
 }
 """Path to its feature. An entry also covers the paths below it, except those in the table of routes."""
 

@@ -57,12 +57,13 @@ async def test_unknown_paths_are_404_without_a_word(world: World, path: str) -> 
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("path", ["config/a/b", "connect/ca/roots"])
+@pytest.mark.parametrize("path", ["/v1/config/a/b", "/v1/connect/ca/roots", "/v1/imported-services", "/v1/namespace/a", "/v1/namespaces",
+                                  "/v1/partition/a", "/v1/partitions", "/debug/pprof/heap"])  # fmt: skip
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
 async def test_paths_that_are_not_served_yet_are_501_and_never_404(world: World, method: str, path: str) -> None:
-    answer = await world.ask(method, f"/v1/{path}")
+    answer = await world.ask(method, path)
     assert answer.status == 501
-    assert f"/v1/{path} is not served" in answer.text
+    assert f"{path} is not served" in answer.text
 
 
 @pytest.mark.ci
@@ -88,7 +89,7 @@ async def test_paths_are_sent_to_where_they_mean(world: World, path: str, locati
     assert (answer.status, answer.headers["location"]) == (301, location)
 
 
-ELSEWHERE: list[str | dict[str, str]] = ["?partition=x", "?peer=x", "?sg=x", {"X-Consul-Partition": "x"}]
+ELSEWHERE: list[str | dict[str, str]] = ["?partition=x", "?peer=x", "?sg=x", "?sameness-group=x", {"X-Consul-Partition": "x"}]
 
 
 @pytest.mark.ci
