@@ -11,7 +11,9 @@ from rostra.common.model.servers import EXPECT_TAG
 
 
 class AutopilotConfiguration(Struct, frozen=True):
-    """Consul's ``autopilot`` keys, without those of its enterprise edition. The indexes are 0 until the configuration is first written."""
+    """Consul's ``autopilot`` keys. The indexes are 0 until the configuration is first written.
+
+    The last three belong to Consul Enterprise. They have no effect, and are stored for clients that read back what they have written."""
 
     cleanup_dead_servers: bool = True
     last_contact_threshold_s: float = 0.2
@@ -20,6 +22,9 @@ class AutopilotConfiguration(Struct, frozen=True):
     server_stabilization_time_s: float = 10.0
     create_index: int = 0
     modify_index: int = 0
+    redundancy_zone_tag: str = ""
+    disable_upgrade_migration: bool = False
+    upgrade_version_tag: str = ""
 
 
 class AutopilotChange(Struct, frozen=True):

@@ -345,6 +345,9 @@ def autopilot_to_proto(settings: AutopilotConfiguration) -> catalog_pb2.Autopilo
         server_stabilization_time_ms=round(settings.server_stabilization_time_s * 1000),
         create_index=settings.create_index,
         modify_index=settings.modify_index,
+        redundancy_zone_tag=settings.redundancy_zone_tag,
+        disable_upgrade_migration=settings.disable_upgrade_migration,
+        upgrade_version_tag=settings.upgrade_version_tag,
     )
 
 
@@ -357,6 +360,9 @@ def autopilot_from_proto(message: catalog_pb2.AutopilotConfiguration) -> Autopil
         server_stabilization_time_s=message.server_stabilization_time_ms / 1000,
         create_index=message.create_index,
         modify_index=message.modify_index,
+        redundancy_zone_tag=message.redundancy_zone_tag,
+        disable_upgrade_migration=message.disable_upgrade_migration,
+        upgrade_version_tag=message.upgrade_version_tag,
     )
 
 

@@ -1,6 +1,6 @@
 """``/v1/operator/autopilot``: configuration of autopilot, and health of the servers.
 
-https://developer.hashicorp.com/consul/api-docs/operator/autopilot. Consul's enterprise keys are shown with their unused values.
+https://developer.hashicorp.com/consul/api-docs/operator/autopilot. Consul's enterprise keys are stored, but have no effect.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class StateServerRecord(Struct, rename="pascal"):
     status: str
     node_type: str
     reason: str
-    meta: dict[str, str] | None = None
+    meta: dict[str, str] = field(default_factory=dict)
 
 
 class StateRecord(Struct, rename="pascal"):
@@ -123,6 +123,9 @@ class AutopilotEndpoints(Subject):
             max_trailing_logs=found.max_trailing_logs,
             min_quorum=found.min_quorum,
             server_stabilization_time=format_duration(found.server_stabilization_time_s),
+            redundancy_zone_tag=found.redundancy_zone_tag,
+            disable_upgrade_migration=found.disable_upgrade_migration,
+            upgrade_version_tag=found.upgrade_version_tag,
             create_index=found.create_index,
             modify_index=found.modify_index,
         )
@@ -157,9 +160,6 @@ class AutopilotEndpoints(Subject):
 
 
 def _configuration(body: ConfigurationBody) -> AutopilotConfiguration:
-    for name, text in (("RedundancyZoneTag", body.redundancy_zone_tag), ("UpgradeVersionTag", body.upgrade_version_tag)):
-        if text:
-            raise HttpError(400, f"{BAD_CONFIGURATION}{name} is not in this version")
     for name, number, most in (("MaxTrailingLogs", body.max_trailing_logs, MAX_INDEX), ("MinQuorum", body.min_quorum, 2**32 - 1)):
         if not 0 <= number <= most:
             raise HttpError(400, f"{BAD_CONFIGURATION}{name} must be between 0 and {most}")
@@ -169,6 +169,9 @@ def _configuration(body: ConfigurationBody) -> AutopilotConfiguration:
         max_trailing_logs=body.max_trailing_logs,
         min_quorum=body.min_quorum,
         server_stabilization_time_s=_duration("ServerStabilizationTime", body.server_stabilization_time),
+        redundancy_zone_tag=body.redundancy_zone_tag,
+        disable_upgrade_migration=body.disable_upgrade_migration,
+        upgrade_version_tag=body.upgrade_version_tag,
     )
 
 

@@ -35,6 +35,13 @@ async def test_it_is_replaced_as_a_whole(world: World) -> None:
 
 
 @pytest.mark.ci
+async def test_the_enterprise_settings_are_read_back(world: World) -> None:
+    written = {"RedundancyZoneTag": "az", "DisableUpgradeMigration": True, "UpgradeVersionTag": "build"}
+    assert (await world.put(PATH, json.dumps(written))).text == "true"
+    assert (await world.get(PATH)).json.items() >= written.items()
+
+
+@pytest.mark.ci
 async def test_with_cas_it_is_changed_only_where_it_is_the_one_that_was_read(world: World) -> None:
     assert (await world.put(f"{PATH}?cas=2", json.dumps({"MinQuorum": 3}))).text == "false"
     assert world.autopilot.configuration.min_quorum == 0
@@ -61,7 +68,6 @@ async def test_cas_and_numbers_go_up_to_what_consul_s_clients_can_send(world: Wo
         ({"LastContactThreshold": "soon"}, "LastContactThreshold"),
         ({"LastContactThreshold": 10**30}, "LastContactThreshold"),
         ({"ServerStabilizationTime": "-1s"}, "ServerStabilizationTime"),
-        ({"RedundancyZoneTag": "az"}, "RedundancyZoneTag"),
         ({"Quorum": 1}, "Quorum"),
     ],
 )
@@ -89,10 +95,12 @@ async def test_health_is_429_when_a_server_is_not_well(world: World) -> None:
     assert (answer.status, found["Healthy"], found["Servers"][0]["LastContact"]) == (429, False, "87600h0m0s")
 
 
+@pytest.mark.ci
 async def test_state_has_the_servers_by_id(world: World) -> None:
     state: Any = (await world.get("/v1/operator/autopilot/state")).json
     (server_id,) = state["Servers"]
     assert (state["Leader"], state["Voters"], state["Servers"][server_id]["Status"]) == (server_id, [server_id], "leader")
+    assert state["Servers"][server_id]["Meta"] == {}
 
 
 async def test_another_datacenter_without_a_way_there_is_consul_s_error(world: World) -> None:
