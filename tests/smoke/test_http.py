@@ -52,6 +52,7 @@ def test_catalog_nodes_lists_the_node(node: Deployment) -> None:
     assert set(found) == NODE_FIELDS
     assert (found["Node"], found["Address"], found["Datacenter"]) == (node.node, HOST, "dc1")
     assert found["TaggedAddresses"] == {"lan": HOST, "lan_ipv4": HOST, "wan": HOST, "wan_ipv4": HOST}
+    assert found["Meta"] == {"consul-network-segment": "", "consul-version": "1.22.0"}
 
 
 def test_catalog_services_maps_names_to_tags(node: Deployment) -> None:

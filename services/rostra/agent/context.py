@@ -20,7 +20,7 @@ from rostra.agent.vitals import Measure
 from rostra.agent.wiring import Wiring
 from rostra.common.hints import Hint, HintReader, Publishers
 from rostra.common.listening import OWN_PORTS, Ownership, Ports
-from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
+from rostra.common.model.catalog import AGENT_META, Node, locality_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import tagged_addresses
 from rostra.common.role_clients.gossip import GossipClient
@@ -98,7 +98,7 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
             address=identity.address,
             id=identity.id,
             tagged_addresses=tagged_addresses(identity.address, identity.wan_address) | settings.addresses.tagged,
-            meta={**NO_SEGMENT, **settings.identity.node_meta},
+            meta={**AGENT_META, **settings.identity.node_meta},
             locality=locality_of(settings.identity.region, settings.identity.zone),
         )
 

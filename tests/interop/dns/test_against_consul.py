@@ -45,8 +45,8 @@ def describe_section(section: Iterable[dns.rrset.RRset]) -> list[str]:
     for rrset in section:
         for rdata in rrset:
             text = rdata.to_text()
-            if "consul-network-segment" in text:
-                continue  # metadata that Consul gives its own node, and we do not (docs/reference/differences.md)
+            if "consul-network-segment" in text or "consul-version" in text:
+                continue  # an agent's own metadata; Consul 1.8.7 has only the first key
             if rrset.rdtype == dns.rdatatype.SOA:
                 text = " ".join("serial" if place == 2 else word for place, word in enumerate(text.split()))
             if rrset.rdtype == dns.rdatatype.SRV and str(rrset.name).lower().startswith("consul.service."):

@@ -20,6 +20,7 @@ from msgspec import Struct
 from rostra.common.model.check_kinds import NO_DEFINITION as NO_DEFINITION
 from rostra.common.model.check_kinds import CheckDefinition as CheckDefinition
 from rostra.common.model.coordinates import Coordinate
+from rostra.version import CONSUL_VERSION
 
 SERF_HEALTH: Final = "serfHealth"
 """ID of the check on every member's node that shows whether gossip sees the member alive."""
@@ -36,6 +37,9 @@ CONSUL_SERVICE: Final = "consul"
 
 NO_SEGMENT: Final[Mapping[str, str]] = MappingProxyType({"consul-network-segment": ""})
 """The metadata that Consul adds to each agent's node. Segments are an enterprise feature, but some clients read the key."""
+
+AGENT_META: Final[Mapping[str, str]] = MappingProxyType({**NO_SEGMENT, "consul-version": CONSUL_VERSION})
+"""The metadata of an agent's node, besides its ``node_meta``."""
 
 
 EXTERNAL_NODE: Final[Mapping[str, str]] = MappingProxyType({"external-node": "true"})

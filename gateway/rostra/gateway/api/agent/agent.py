@@ -14,7 +14,7 @@ import msgspec
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.filters import MEMBER, compile_filter
-from rostra.common.model.catalog import NO_SEGMENT
+from rostra.common.model.catalog import AGENT_META
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import Member
 from rostra.common.model.processes import ProcessState
@@ -92,7 +92,7 @@ class AgentEndpoints(Subject):
             coord=coordinate_record(coordinate),
             member=own_record(member) if member else None,
             stats={**description.stats, "build": {**description.stats.get("build", {}), **versions}},
-            meta={**NO_SEGMENT, **(configuration.get("node_meta") or {})},
+            meta={**AGENT_META, **(configuration.get("node_meta") or {})},
         )
         return self._json(request, record)
 

@@ -29,7 +29,7 @@ async def test_self_describes_the_agent_in_consuls_shape(world: World) -> None:
     assert answer["Config"]["Server"] is True
     assert (answer["Member"]["Name"], answer["Member"]["Tags"]["segment"]) == ("n1", "")
     assert answer["Coord"] == {"Vec": [0.0] * 8, "Error": 1.5, "Adjustment": 0.0, "Height": 1e-05}
-    assert answer["Meta"] == {"consul-network-segment": "", "rack": "7"}
+    assert answer["Meta"] == {"consul-network-segment": "", "consul-version": "1.22.0", "rack": "7"}
 
 
 async def test_members_show_roles_in_consuls_words_and_states_as_serfs_numbers(world: World) -> None:
