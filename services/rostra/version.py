@@ -2,7 +2,7 @@
 
 VERSION = "0.12.0"
 
-COMMAND_LEVEL = 8
+COMMAND_LEVEL = 9
 """The newest level of commands in the replicated log that this version understands (docs/design/versions.md)."""
 
 CONSUL_VERSION = "1.22.0"

@@ -1050,7 +1050,6 @@ class AutopilotConfiguration(_message.Message):
     CREATE_INDEX_FIELD_NUMBER: _builtins.int
     MODIFY_INDEX_FIELD_NUMBER: _builtins.int
     REDUNDANCY_ZONE_TAG_FIELD_NUMBER: _builtins.int
-    DISABLE_UPGRADE_MIGRATION_FIELD_NUMBER: _builtins.int
     UPGRADE_VERSION_TAG_FIELD_NUMBER: _builtins.int
     cleanup_dead_servers: _builtins.bool
     """Whether a failed server is removed if enough others remain."""
@@ -1067,11 +1066,9 @@ class AutopilotConfiguration(_message.Message):
     modify_index: _builtins.int
     """Log index of the last write."""
     redundancy_zone_tag: _builtins.str
-    """A setting of Consul Enterprise. It has no effect, so it needs no level. Version 0.11 drops it."""
-    disable_upgrade_migration: _builtins.bool
-    """Has no effect, like redundancy_zone_tag."""
+    """A setting of Consul Enterprise, which has no effect. Needs level 9 (see common.proto)."""
     upgrade_version_tag: _builtins.str
-    """Has no effect, like redundancy_zone_tag."""
+    """A setting of Consul Enterprise, which has no effect. Needs level 9 (see common.proto)."""
     def __init__(
         self,
         *,
@@ -1083,12 +1080,11 @@ class AutopilotConfiguration(_message.Message):
         create_index: _builtins.int = ...,
         modify_index: _builtins.int = ...,
         redundancy_zone_tag: _builtins.str = ...,
-        disable_upgrade_migration: _builtins.bool = ...,
         upgrade_version_tag: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cleanup_dead_servers", b"cleanup_dead_servers", "create_index", b"create_index", "disable_upgrade_migration", b"disable_upgrade_migration", "last_contact_threshold_ms", b"last_contact_threshold_ms", "max_trailing_logs", b"max_trailing_logs", "min_quorum", b"min_quorum", "modify_index", b"modify_index", "redundancy_zone_tag", b"redundancy_zone_tag", "server_stabilization_time_ms", b"server_stabilization_time_ms", "upgrade_version_tag", b"upgrade_version_tag"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cleanup_dead_servers", b"cleanup_dead_servers", "create_index", b"create_index", "last_contact_threshold_ms", b"last_contact_threshold_ms", "max_trailing_logs", b"max_trailing_logs", "min_quorum", b"min_quorum", "modify_index", b"modify_index", "redundancy_zone_tag", b"redundancy_zone_tag", "server_stabilization_time_ms", b"server_stabilization_time_ms", "upgrade_version_tag", b"upgrade_version_tag"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

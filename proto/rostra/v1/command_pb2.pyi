@@ -309,6 +309,7 @@ class RestorePart(_message.Message):
     KEEPS_VIRTUAL_FIELD_NUMBER: _builtins.int
     COPY_AFTER_NODE_FIELD_NUMBER: _builtins.int
     COPY_AFTER_ID_FIELD_NUMBER: _builtins.int
+    LEVEL_FIELD_NUMBER: _builtins.int
     restore_id: _builtins.bytes
     """ID of the restore, 16 random bytes."""
     number: _builtins.int
@@ -351,6 +352,8 @@ class RestorePart(_message.Message):
     """With keeps_virtual: if set, the part copies the batch of current instances that follows this lowercase node name and copy_after_id."""
     copy_after_id: _builtins.str
     """A lowercase service ID; see copy_after_node."""
+    level: _builtins.int
+    """The highest level of the file's records, if that is 9 or more. Set in all parts. Needs level 9 (see common.proto)."""
     @_builtins.property
     def terms(self) -> Global___RestoreTerms:
         """Set in a cluster that admits its nodes: the restore then keeps who belongs to it. That of the last part counts. Needs level 4 (see
@@ -383,10 +386,11 @@ class RestorePart(_message.Message):
         keeps_virtual: _builtins.bool = ...,
         copy_after_node: _builtins.str = ...,
         copy_after_id: _builtins.str = ...,
+        level: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "copy_after_id", b"copy_after_id", "copy_after_node", b"copy_after_node", "frames", b"frames", "has_coordinates", b"has_coordinates", "has_key_batches", b"has_key_batches", "keeps_indexes", b"keeps_indexes", "keeps_virtual", b"keeps_virtual", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "lowest_index", b"lowest_index", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "needs_level_5", b"needs_level_5", "needs_level_6", b"needs_level_6", "number", b"number", "raises_lock_indexes", b"raises_lock_indexes", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "copy_after_id", b"copy_after_id", "copy_after_node", b"copy_after_node", "frames", b"frames", "has_coordinates", b"has_coordinates", "has_key_batches", b"has_key_batches", "keeps_indexes", b"keeps_indexes", "keeps_virtual", b"keeps_virtual", "last", b"last", "level", b"level", "lock_delay_ns", b"lock_delay_ns", "lowest_index", b"lowest_index", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "needs_level_5", b"needs_level_5", "needs_level_6", b"needs_level_6", "number", b"number", "raises_lock_indexes", b"raises_lock_indexes", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3,8 +3,9 @@
 isort:skip_file
 Messages that all contracts share: identity of the sender, request header, consistency, errors.
 
-Levels: "needs level N" means that every server must run rostra 0.N or later, for N from 1 to 7. Version 0.8 added no level. Until then,
-a write that uses the field is refused or, for some service fields, stored without it (docs/design/versions.md#levels).
+Levels: "needs level N" means that every server must run rostra 0.N or later, for N from 1 to 7. Level 8 needs 0.11, and level 9
+needs 0.12. Until then, a write that uses the field is refused or, for some service fields, stored without it
+(docs/design/versions.md#levels).
 """
 
 from collections import abc as _abc

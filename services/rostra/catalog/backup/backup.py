@@ -175,6 +175,7 @@ class PartMaker:
         part = RestorePart(self._restore_id, 0, b"", False, has_coordinates=level >= 2, needs_level_3=level >= 3, needs_level_4=level >= 4)
         part = replace(part, has_key_batches=self._has_batches, needs_level_5=level >= 5, needs_level_6=level >= 6)
         part = replace(part, keeps_virtual=level >= VIRTUAL_LEVEL)  # also gives level 7 to a restore with links
+        part = replace(part, level=level if level >= 9 else 0)  # older servers do not know this field
         if not self._reader.is_from_consul:
             return part
         delay_ns = min(max([MIN_LOCK_DELAY_NS, *(session.lock_delay_ns for session in self.sessions)]), MAX_LOCK_DELAY_NS)

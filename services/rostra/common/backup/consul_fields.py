@@ -300,7 +300,7 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
         "cleanup_dead_servers": "CleanupDeadServers", "last_contact_threshold_s": ("LastContactThreshold", SECONDS),
         "max_trailing_logs": "MaxTrailingLogs", "min_quorum": "MinQuorum",
         "server_stabilization_time_s": ("ServerStabilizationTime", SECONDS), "redundancy_zone_tag": "RedundancyZoneTag",
-        "disable_upgrade_migration": "DisableUpgradeMigration", "upgrade_version_tag": "UpgradeVersionTag", **_INDEXES,
+        "upgrade_version_tag": "UpgradeVersionTag", **_INDEXES,
     },
 }  # fmt: skip
 """By type and field: Consul's name, with a codec if the value has another form there. None: the field is not in the record. A coordinate

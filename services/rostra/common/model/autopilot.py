@@ -13,7 +13,7 @@ from rostra.common.model.servers import EXPECT_TAG
 class AutopilotConfiguration(Struct, frozen=True):
     """Consul's ``autopilot`` keys. The indexes are 0 until the configuration is first written.
 
-    The last three belong to Consul Enterprise. They have no effect, and are stored for clients that read back what they have written."""
+    The two tags belong to Consul Enterprise. They have no effect, and are stored for clients that read back what they have written."""
 
     cleanup_dead_servers: bool = True
     last_contact_threshold_s: float = 0.2
@@ -23,7 +23,6 @@ class AutopilotConfiguration(Struct, frozen=True):
     create_index: int = 0
     modify_index: int = 0
     redundancy_zone_tag: str = ""
-    disable_upgrade_migration: bool = False
     upgrade_version_tag: str = ""
 
 

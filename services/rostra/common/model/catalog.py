@@ -247,6 +247,7 @@ class RestorePart(Struct, frozen=True):
     keeps_virtual: bool = False
     copy_after_node: str = ""
     copy_after_id: str = ""
+    level: int = 0
 
 
 class CoordinateUpdate(Struct, frozen=True):

@@ -115,11 +115,14 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.RestorePart.keeps_virtual": 7,
     "rostra.v1.RestorePart.copy_after_node": 7,
     "rostra.v1.RestorePart.copy_after_id": 7,
+    "rostra.v1.RestorePart.level": 9,
     "rostra.v1.StatePreamble.skipped_indexes": 7,
     "rostra.v1.RestoreTerms.revived": 5,
     "rostra.v1.Registration.session": 2,
     "rostra.v1.Session.owns_node": 2,
     "rostra.v1.NodeOperation.name_first": 8,
+    "rostra.v1.AutopilotConfiguration.redundancy_zone_tag": 9,
+    "rostra.v1.AutopilotConfiguration.upgrade_version_tag": 9,
     "rostra.v1.Node.locality": 3,
     "rostra.v1.Service.proxy_json": 3,
     "rostra.v1.Service.connect_native": 3,
@@ -329,6 +332,8 @@ def _restore_from_proto(message: command_pb2.RestorePart) -> RestorePart:
 
 
 def _level_of_part(command: Command) -> int:
+    if isinstance(command, RestorePart):
+        return max(1, command.level)
     return VIRTUAL_LEVEL if isinstance(command, Registration) and command.service is not None and is_virtual(command.node) else 1
 
 

@@ -346,7 +346,6 @@ def autopilot_to_proto(settings: AutopilotConfiguration) -> catalog_pb2.Autopilo
         create_index=settings.create_index,
         modify_index=settings.modify_index,
         redundancy_zone_tag=settings.redundancy_zone_tag,
-        disable_upgrade_migration=settings.disable_upgrade_migration,
         upgrade_version_tag=settings.upgrade_version_tag,
     )
 
@@ -361,7 +360,6 @@ def autopilot_from_proto(message: catalog_pb2.AutopilotConfiguration) -> Autopil
         create_index=message.create_index,
         modify_index=message.modify_index,
         redundancy_zone_tag=message.redundancy_zone_tag,
-        disable_upgrade_migration=message.disable_upgrade_migration,
         upgrade_version_tag=message.upgrade_version_tag,
     )
 

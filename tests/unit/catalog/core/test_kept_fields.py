@@ -7,6 +7,7 @@ from msgspec.structs import asdict, fields, replace
 
 from rostra.catalog.backup import backup
 from rostra.catalog.cluster import reconcile
+from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.commands import FIELD_LEVELS, encode_command
 from rostra.common.model.keys import CatalogVerb, Transaction
@@ -38,17 +39,25 @@ def given(record):
     return {name: value for name, value in asdict(record).items() if name not in SET_BY_CATALOG}
 
 
-RECORD_LEVEL = max(level for field, level in FIELD_LEVELS.items() if field != "rostra.v1.NodeOperation.name_first")
-"""The highest level of a record. A backup contains no operations."""
+RECORD_LEVELS = {1, *(level for field, level in FIELD_LEVELS.items() if field != "rostra.v1.NodeOperation.name_first")}
+"""A backup contains no operations."""
 
 
-@pytest.mark.parametrize("level", range(1, RECORD_LEVEL + 1))
+@pytest.mark.parametrize("level", sorted(RECORD_LEVELS))
 def test_a_restore_has_the_level_of_its_records(level, monkeypatch):
     book = Book()
     book.register("a")
     monkeypatch.setattr(backup, "level_of_fields", lambda _: level)
     levels = {encode_command(part, bytes(16)).level for part in parts_of(file_of(book.state))}
     assert levels == {level}, "PartMaker.first_part must give the part this level"
+
+
+@pytest.mark.parametrize(("tags", "level"), [({}, 1), ({"redundancy_zone_tag": "az"}, 9), ({"upgrade_version_tag": "build"}, 9)])
+def test_only_the_tags_of_autopilot_need_level_9_in_a_write_and_in_its_restore(tags, level):
+    book, change = Book(), AutopilotChange(AutopilotConfiguration(**tags))
+    book.ok(change)
+    commands = [change, *parts_of(file_of(book.state))]
+    assert {encode_command(command, bytes(16)).level for command in commands} == {level}
 
 
 @pytest.mark.parametrize("has_newer_field", [False, True])

@@ -18,10 +18,7 @@ from tests.process.deploy.previous import LAST, ROOT, NoHistory, commit_of
 
 STORED = ("rostra.v1.Command", "rostra.v1.StateFrame")
 LEVELS = {**FIELD_LEVELS, **{f"rostra.v1.Command.{row.field}": row.level for row in COMMANDS}}
-WITHOUT_LEVEL = {
-    f"rostra.v1.AutopilotConfiguration.{name}": "it has no effect, and is only displayed"
-    for name in ("redundancy_zone_tag", "disable_upgrade_migration", "upgrade_version_tag")
-}
+WITHOUT_LEVEL: dict[str, str] = {}
 """New fields and enum values, by full name, each with the reason why a released server may skip it."""
 
 

@@ -1,6 +1,6 @@
 """``/v1/operator/autopilot``: configuration of autopilot, and health of the servers.
 
-https://developer.hashicorp.com/consul/api-docs/operator/autopilot. Consul's enterprise keys are stored, but have no effect.
+https://developer.hashicorp.com/consul/api-docs/operator/autopilot. Consul's enterprise keys have no effect, and only its two tags are stored.
 """
 
 from __future__ import annotations
@@ -124,7 +124,6 @@ class AutopilotEndpoints(Subject):
             min_quorum=found.min_quorum,
             server_stabilization_time=format_duration(found.server_stabilization_time_s),
             redundancy_zone_tag=found.redundancy_zone_tag,
-            disable_upgrade_migration=found.disable_upgrade_migration,
             upgrade_version_tag=found.upgrade_version_tag,
             create_index=found.create_index,
             modify_index=found.modify_index,
@@ -170,7 +169,6 @@ def _configuration(body: ConfigurationBody) -> AutopilotConfiguration:
         min_quorum=body.min_quorum,
         server_stabilization_time_s=_duration("ServerStabilizationTime", body.server_stabilization_time),
         redundancy_zone_tag=body.redundancy_zone_tag,
-        disable_upgrade_migration=body.disable_upgrade_migration,
         upgrade_version_tag=body.upgrade_version_tag,
     )
 

@@ -35,8 +35,8 @@ async def test_it_is_replaced_as_a_whole(world: World) -> None:
 
 
 @pytest.mark.ci
-async def test_the_enterprise_settings_are_read_back(world: World) -> None:
-    written = {"RedundancyZoneTag": "az", "DisableUpgradeMigration": True, "UpgradeVersionTag": "build"}
+async def test_the_enterprise_tags_are_read_back(world: World) -> None:
+    written = {"RedundancyZoneTag": "az", "UpgradeVersionTag": "build"}
     assert (await world.put(PATH, json.dumps(written))).text == "true"
     assert (await world.get(PATH)).json.items() >= written.items()
 
