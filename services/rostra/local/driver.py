@@ -133,9 +133,9 @@ class LocalDriver:
         """As ``Push.lag``."""
         return self._push.lag()
 
-    def load(self, definitions: Definitions, *, with_scripts: bool) -> None:
+    def load(self, definitions: Definitions, *, with_scripts: bool, is_moving: bool = False) -> None:
         """Loads the definitions of the files, and the stored registrations that no file defines. Stored script checks are left out unless
-        ``with_scripts``. Raises ``RostraError``."""
+        ``with_scripts``. ``is_moving``: the node comes from Consul. Raises ``RostraError``."""
 
         def take(state: LocalState, kept: dict[str, Registered], now: float) -> None:
             # A check in a file may belong to a stored service, which must exist first.
@@ -165,7 +165,10 @@ class LocalDriver:
 
         self._changes.open(take)
         self._push.load()
-        self._hurry_unknown_checks()
+        if is_moving:
+            self.state.await_results()  # Applications are paused, so an early run could fail and invalidate their sessions.
+        else:
+            self._hurry_unknown_checks()
 
     async def change(self, make: Change) -> None:
         """Changes registrations. When it returns, the change is durable and normally in the catalog (see ``Push.wait_until_synced``). If it

@@ -132,12 +132,11 @@ class LocalRole:
 
     async def start(self) -> None:
         """Loads the configured definitions and the stored registrations. A definition replaces a registration with the same ID."""
+        settings = self._settings
         try:
-            self._driver.load(self._definitions(self._settings), with_scripts=self._settings.enable_script_checks)
+            self._driver.load(self._definitions(settings), with_scripts=settings.enable_script_checks, is_moving=settings.is_moving)
         except BadRequest as error:
             raise RostraError(f"services and checks of the configuration: {error}") from None
-        if self._settings.is_moving:
-            self._driver.state.await_results()
 
     async def reload(
         self, services: Sequence[Mapping[str, Any]], checks: Sequence[Mapping[str, Any]], *, discard_check_output: bool

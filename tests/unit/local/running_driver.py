@@ -24,7 +24,7 @@ def ttl(name: str, seconds: float = 100.0, service_id: str = "") -> Check:
 class Life:
     """One run of the local role on ``folder``."""
 
-    def __init__(self, folder: Path, wall: float, definitions: Definitions, *, with_scripts: bool) -> None:
+    def __init__(self, folder: Path, wall: float, definitions: Definitions, *, with_scripts: bool, is_moving: bool = False) -> None:
         self.cluster = Cluster()
         self.driver = LocalDriver(
             state=LocalState(Node("n1", "127.0.0.1")),
@@ -36,7 +36,7 @@ class Life:
             check_update_interval_s=300.0,
             wall=lambda: wall,
         )
-        self.driver.load(definitions, with_scripts=with_scripts)
+        self.driver.load(definitions, with_scripts=with_scripts, is_moving=is_moving)
 
     @property
     def statuses(self) -> dict[str, str]:
@@ -50,9 +50,9 @@ class Life:
 
 @contextlib.asynccontextmanager
 async def living(
-    folder: Path, *, wall: float = 1000.0, definitions: Definitions | None = None, with_scripts: bool = True
+    folder: Path, *, wall: float = 1000.0, definitions: Definitions | None = None, with_scripts: bool = True, is_moving: bool = False
 ) -> AsyncIterator[Life]:
-    life = Life(folder, wall, definitions or Definitions(), with_scripts=with_scripts)
+    life = Life(folder, wall, definitions or Definitions(), with_scripts=with_scripts, is_moving=is_moving)
     task = asyncio.create_task(life.driver.run())
     try:
         yield life

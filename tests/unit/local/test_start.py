@@ -45,6 +45,12 @@ async def test_other_checks_wait_for_their_turn(tmp_path):
         assert life.statuses == {"preset": "warning", "unknown": "passing", "new": "critical"}
 
 
+async def test_no_check_runs_early_during_a_migration(tmp_path):
+    async with living(tmp_path, definitions=Definitions([], [yearly("imported")]), is_moving=True) as life:
+        await skip(10.0)
+        assert life.statuses == {"imported": "critical"}
+
+
 async def test_restarts_do_not_renew_a_stored_heartbeat(tmp_path):
     async with living(tmp_path, wall=1000.0) as life:
         await life.driver.change(lambda state, now: state.register_check(ttl("app", 30.0), now))
