@@ -17,7 +17,7 @@ from ..backup.restoring import file_of, parts_of
 from ..helpers import ID_1, Book, member
 
 SET_BY_CATALOG = {"create_index", "modify_index", "coordinate", "status_since_ns", "service_name", "service_tags"}
-VALID = {"id": ID_1, "service_id": ID_1, "verb": CatalogVerb.SET.value, "status": "passing", "sidecar_service": None}
+VALID = {"session_name": "", "id": ID_1, "service_id": ID_1, "verb": CatalogVerb.SET.value, "status": "passing", "sidecar_service": None}
 VALID |= {"proxy": {"DestinationServiceName": "db"}, "h2ping_use_tls": False}
 """Values for the fields that refuse an arbitrary one."""
 
