@@ -1,6 +1,6 @@
 """``/v1/operator/autopilot``: configuration of autopilot, and health of the servers.
 
-https://developer.hashicorp.com/consul/api-docs/operator/autopilot. Consul's enterprise keys have no effect, and only its two tags are stored.
+https://developer.hashicorp.com/consul/api-docs/operator/autopilot. Consul's enterprise keys have no effect. Only the tags are stored.
 """
 
 from __future__ import annotations
