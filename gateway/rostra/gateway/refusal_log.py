@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from rostra.common.log_limit import LogLimit
-from rostra.hidden import without_credentials
+from rostra.hidden import HIDDEN, without_credentials
 
 log = logging.getLogger("rostra.gateway")
 
@@ -37,9 +37,17 @@ class RefusalLog:
     def write(self, event: str, ids: Mapping[str, str], client: str, status: int | str, reason: str) -> None:
         """Logs a refusal, unless the same one was logged recently. ``ids`` has the ``node``, ``service`` or ``check`` of the request."""
         fields: dict[str, object] = {kind: each[:MAX_ID_LENGTH] for kind, each in ids.items() if each}
-        fields |= {"from": client or "unix", "status": status, "reason": without_credentials(reason)[:MAX_REASON_LENGTH]}
+        fields |= {"from": client or "unix", "status": status, "reason": _without_secrets(reason)}
         if not self._limits[event].allows(tuple(fields.items()), self._clock()):
             return
         log.warning(event, extra=fields)
         if self.is_limit_reached(event):
             log.warning("log rate limit reached", extra={"omitted": event})
+
+
+def _without_secrets(reason: str) -> str:
+    """Hides the credentials of URLs, and the value that Consul's error for invalid metadata quotes."""
+    if "metadata pair ('" in reason:
+        up_to_key, problem = reason.partition("', '")[0], reason.rpartition("'): ")[2]
+        reason = f"{up_to_key}', '{HIDDEN}'): {problem}"
+    return without_credentials(reason)[:MAX_REASON_LENGTH]

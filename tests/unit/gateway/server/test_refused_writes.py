@@ -67,6 +67,13 @@ def test_a_reason_does_not_reveal_the_credentials_of_a_url(caplog):
     assert "secret" not in warnings(caplog)[0]["reason"]
 
 
+@pytest.mark.parametrize(("key", "value", "problem"), [("db.password", "hunter2", "invalid"), ("key", "'): hunter2" * 200, "too long")])
+async def test_a_reason_does_not_reveal_a_value_of_metadata(world, caplog, key, value, problem):
+    await world.ask("PUT", SERVICE, json.dumps({"Name": "web", "Meta": {key: value}}).encode())
+    reason = warnings(caplog)[0]["reason"]
+    assert (key in reason, problem in reason, "hunter2" in reason) == (True, True, False)
+
+
 def test_a_client_that_retries_is_logged_once_in_an_interval(caplog):
     now = 0
     log = RefusalLog(lambda: now)
