@@ -173,11 +173,18 @@ def _operation(body: OperationBody, number: int) -> Operation:
         service = replace(catalog_service(body.service.service), modify_index=_in_range(body.service.service.modify_index))
         return ServiceOperation(_verb(CatalogVerb, "Service", body.service.verb), body.service.node, service)
     assert body.check is not None
-    check = replace(catalog_check(body.check.check, ""), modify_index=_in_range(body.check.check.modify_index))
-    check_verb = _verb(CatalogVerb, "Check", body.check.verb)
-    if check_verb in (CatalogVerb.SET, CatalogVerb.CAS):
+    return _check_operation(body.check.verb, body.check.check)
+
+
+def _check_operation(verb: str, body: CheckBody) -> CheckOperation:
+    """Refuses to store a session check, but allows reading and deleting one."""
+    is_stored = verb in (CatalogVerb.SET.value, CatalogVerb.CAS.value)
+    if not is_stored:
+        body = replace(body, definition=replace(body.definition, session_name=""))
+    check = replace(catalog_check(body, ""), modify_index=_in_range(body.modify_index))
+    if is_stored:
         refuse_session_type(check)
-    return CheckOperation(check_verb, check)
+    return CheckOperation(_verb(CatalogVerb, "Check", verb), check)
 
 
 def _bytes(value: str | list[int], number: int) -> bytes:

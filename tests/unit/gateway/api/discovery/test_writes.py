@@ -223,5 +223,6 @@ async def test_an_empty_session_name_is_accepted_and_a_stored_session_check_can_
     check = {"Node": "n1", "Name": "alive", "Definition": {"SessionName": ""}}
     assert (await world.put(REGISTER, json.dumps({"Node": "n1", "Address": "10.0.0.1", "Check": check}))).status == 200
     for verb in ("get", "delete"):
-        operation = {"Check": {"Verb": verb, "Check": {"Node": "n1", "CheckID": "alive", "Type": "session"}}}
+        original = {"Node": "n1", "CheckID": "alive", "Type": "session", "Definition": {"SessionName": "s"}}
+        operation = {"Check": {"Verb": verb, "Check": original}}
         assert (await world.put("/v1/txn", json.dumps([operation]))).status == 200
