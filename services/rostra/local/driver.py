@@ -261,6 +261,8 @@ class LocalDriver:
         return self._credentials.for_registration(own, is_defined=check is not None and self.state.is_defined(check)).secrets[0]
 
     def _observed(self, check_id: str, outcome: Outcome) -> None:
+        if outcome.status is HealthStatus.CRITICAL and self._schedule.ran_early(check_id):
+            return  # After a reboot, the application may still be starting. The failure must not count towards thresholds or removal.
         self._forget_stored_status(check_id)
         self.state.observe(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
         self._changed()

@@ -25,6 +25,7 @@ class HurriedSchedule(Schedule):
         self._running: set[str] = set()
         self._early: dict[str, float] = {}
         """The intervals of the checks whose early run is in flight. They have no turn meanwhile."""
+        self._ran_early: set[str] = set()
         self._next_at = -math.inf
 
     @property
@@ -40,11 +41,16 @@ class HurriedSchedule(Schedule):
             (self._urgent if is_urgent else self._waiting)[check_id] = None
             self._next_at = max(self._next_at, now)
 
+    def ran_early(self, check_id: str) -> bool:
+        """Whether the check's last completed run was an early one."""
+        return check_id in self._ran_early
+
     def remove(self, check_id: str) -> None:
         super().remove(check_id)
         self._stop_waiting(check_id)
         self._running.discard(check_id)
         self._early.pop(check_id, None)
+        self._ran_early.discard(check_id)
 
     def due(self, now: float) -> list[str]:
         found = super().due(now)
@@ -63,8 +69,10 @@ class HurriedSchedule(Schedule):
         """Schedules the next run. After an early one it is at a random time, or the checks would stay close together for good."""
         self._running.discard(check_id)
         if (interval_s := self._early.pop(check_id, None)) is None:
+            self._ran_early.discard(check_id)
             super().ended(check_id, now)
         else:
+            self._ran_early.add(check_id)
             self._set(check_id, interval_s, now + self._rng.uniform(INTERVAL_MIN_S, interval_s))
 
     def _can_hurry(self) -> bool:

@@ -45,6 +45,26 @@ async def test_other_checks_wait_for_their_turn(tmp_path):
         assert life.statuses == {"preset": "warning", "unknown": "passing", "new": "critical"}
 
 
+async def test_a_failed_early_run_does_not_count(tmp_path, monkeypatch):
+    results = [HealthStatus.CRITICAL, HealthStatus.PASSING, HealthStatus.CRITICAL]
+
+    class Starting:
+        async def run(self):
+            return Outcome(results.pop(0), "ran")
+
+    definition = CheckDefinition(tcp="127.0.0.1:1", interval_s=YEAR_S, success_before_passing=3)
+    async with living(tmp_path) as life:
+        await life.driver.change(lambda state, now: state.register_check(Check("", "app", "app", definition=definition), now))
+    monkeypatch.setattr(kinds, "runner_for", lambda *_: Starting())
+    async with living(tmp_path) as life:
+        await until(lambda: len(results) == 2)
+        await skip(0.1)
+        assert life.driver.state.checks()["app"].output == ""
+        for status in ("passing", "critical"):
+            await skip(YEAR_S)
+            await until(lambda status=status: life.statuses == {"app": status})
+
+
 async def test_no_check_runs_early_during_a_migration(tmp_path):
     async with living(tmp_path, definitions=Definitions([], [yearly("imported")]), is_moving=True) as life:
         await skip(10.0)
