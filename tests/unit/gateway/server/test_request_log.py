@@ -44,7 +44,7 @@ async def test_nobody_pays_for_lines_that_nobody_reads(world: World, caplog: pyt
     fill(world)
     caplog.set_level(logging.INFO, "rostra.gateway.http")
     await ask_all(world)
-    assert not caplog.records
+    assert [record.message for record in caplog.records] == ["registration refused"]
 
 
 async def test_answers_from_the_memo_are_lines_too(world: World, caplog: pytest.LogCaptureFixture) -> None:
