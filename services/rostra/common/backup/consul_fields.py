@@ -299,8 +299,8 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
     AutopilotConfiguration: {
         "cleanup_dead_servers": "CleanupDeadServers", "last_contact_threshold_s": ("LastContactThreshold", SECONDS),
         "max_trailing_logs": "MaxTrailingLogs", "min_quorum": "MinQuorum",
-        "server_stabilization_time_s": ("ServerStabilizationTime", SECONDS), "redundancy_zone_tag": "RedundancyZoneTag",
-        "upgrade_version_tag": "UpgradeVersionTag", **_INDEXES,
+        "server_stabilization_time_s": ("ServerStabilizationTime", SECONDS), **_INDEXES,
+        "redundancy_zone_tag": None, "upgrade_version_tag": None,  # they have no effect, and would raise the level of a restore
     },
 }  # fmt: skip
 """By type and field: Consul's name, with a codec if the value has another form there. None: the field is not in the record. A coordinate
