@@ -176,7 +176,7 @@ def _operation(body: OperationBody, number: int) -> Operation:
     return _check_operation(body.check.verb, body.check.check)
 
 
-def _check_operation(verb: str, body: CheckBody) -> CheckOperation:
+def _check_operation(verb: str, body: CheckRecordBody) -> CheckOperation:
     """Refuses to store a session check, but allows reading and deleting one."""
     is_stored = verb in (CatalogVerb.SET.value, CatalogVerb.CAS.value)
     if not is_stored:
