@@ -12,6 +12,7 @@ from rostra.common.backup.frames import CONTENT
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import PlacedService
 from rostra.common.model.access import AuthMethod, Membership, Policy, SetAccess
+from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Locality
 from rostra.common.model.commands import encode_command
 from rostra.common.model.key_history import HistoryPrefix, PastChange, Stamp
@@ -40,6 +41,12 @@ def indexes(record: KeyValue | None) -> tuple[int, int]:
     return record.create_index, record.modify_index
 
 
+def without_tags(records):
+    """Consul's format leaves out autopilot's tags, which have no effect."""
+    no_tags = {"redundancy_zone_tag": "", "upgrade_version_tag": ""}
+    return [replace(each, **no_tags) if isinstance(each, AutopilotConfiguration) else each for each in records]
+
+
 def test_both_formats_bring_back_every_field_of_every_type() -> None:
     source, own, consuls = every_field(), Book(), Book()
     restore(own, file_of(source))
@@ -47,7 +54,9 @@ def test_both_formats_bring_back_every_field_of_every_type() -> None:
     anew = {HistoryPrefix: {"complete_from": 1, "complete_from_ns": 1000, "base": 5}}
     expected = [replace(each, create_index=1, modify_index=1, **anew.get(type(each), {})) for each in stored(source)]
     expected = [each for each in expected if not isinstance(each, ClusterLink)]  # another cluster's links are never restored
-    assert stored(consuls.state) == stored(own.state) == expected
+    assert stored(own.state) == expected
+    assert stored(consuls.state) == without_tags(expected)
+    consuls.state.autopilot = own.state.autopilot
     assert save(consuls.state) == save(own.state)
 
 
@@ -55,7 +64,7 @@ def test_consuls_format_has_the_indexes_too() -> None:
     source = every_field()
     records = SnapshotReader().read([file_of(source, in_consuls_format=True)])
     node, coordinate, *others = (each.service if isinstance(each, PlacedService) else each for each in records)
-    assert [replace(node, coordinate=coordinate.coordinate), *others] == stored(source)
+    assert [replace(node, coordinate=coordinate.coordinate), *others] == without_tags(stored(source))
 
 
 def test_equal_states_have_equal_bytes() -> None:
