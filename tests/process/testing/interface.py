@@ -1,7 +1,7 @@
 """Prints as JSON what programs can call in the ``rostra.client`` and ``rostra.testing`` that this interpreter imports.
 
-By each name: its kind, and its parameters as name, kind and default. With the argument ``imported``, a class also counts in each module
-that imports it."""
+By each name: its kind, and its parameters as name, kind and default. It starts only from the public modules, so an internal class counts
+under the attribute or method that returns it."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ import dataclasses
 import importlib
 import inspect
 import json
-import sys
 from collections.abc import Iterator
 from typing import Any
 
-CLIENT = "agent catalog errors health keys locks sessions stream sync values serving.asgi serving.grpc serving.wsgi"
-MODULES = ["rostra.client", "rostra.testing", *(f"rostra.client.{name}" for name in CLIENT.split())]
+PACKAGES = ("rostra.client", "rostra.testing")
+WITH_REGISTERED = ("stream", "sync", "serving.asgi", "serving.grpc", "serving.wsgi")
+PARTS = ("agent", "catalog", "health", "keys", "sessions")
+INTERNAL = ("to_json", "from_json", "set_network", "assert_unharmed", "wait_until_ready")
+"""Methods that only rostra calls. The reference omits them."""
 PROTOCOLS = ("__enter__", "__exit__", "__aenter__", "__aexit__", "__call__")
-MADE_BY_USERS = ("Client", "Service", "Check")
-"""And all dataclasses. The kit makes the objects of the other classes."""
 
 
 def call(function: Any) -> list[Any]:
@@ -28,32 +28,40 @@ def call(function: Any) -> list[Any]:
 
 
 def members(kind: type) -> Iterator[tuple[str, list[Any]]]:
-    if dataclasses.is_dataclass(kind) or (kind.__name__ in MADE_BY_USERS and kind.__module__.startswith("rostra.client")):
+    if dataclasses.is_dataclass(kind) or kind.__name__ == "Client":  # users create no other objects
         yield "()", call(kind)
     for base in kind.__mro__[1:]:
         if issubclass(base, Exception):
             yield f" is a {base.__name__}", ["value", []]
     for name in dir(kind):
-        if name in PROTOCOLS or not name.startswith("_"):
+        if name in PROTOCOLS or not (name.startswith("_") or name in INTERNAL):
             member = getattr(kind, name)
             yield f".{name}", call(member) if inspect.isfunction(member) else ["value", []]
 
 
+def public_values() -> Iterator[tuple[str, Any]]:
+    for path in PACKAGES:
+        package = importlib.import_module(path)
+        yield from ((f"{path}.{name}", getattr(package, name)) for name in package.__all__)
+    errors = vars(importlib.import_module("rostra.client.errors"))
+    yield from ((f"rostra.client.errors.{name}", errors[name]) for name in errors.keys() & importlib.import_module("rostra.client").__all__)
+    for path in ("rostra.client", "rostra.client.sync"):
+        client = importlib.import_module(path).Client("127.0.0.1:8500")  # it does not connect
+        yield f"{path}.Client", type(client)
+        yield from ((f"{path}.Client.{part}", type(getattr(client, part))) for part in PARTS)
+        yield f"{path}.Client.lock()", type(client.lock("key"))
+        yield f"{path}.Client.election()", type(client.election("key"))
+    for path in ("rostra.client.stream", "rostra.client.sync"):
+        yield f"{path}.Registration", importlib.import_module(path).Registration
+
+
 def names() -> Iterator[tuple[str, list[Any]]]:
-    for path in MODULES:
-        module = importlib.import_module(path)
-        exported = getattr(module, "__all__", None) if module.__package__ == path else None
-        home = "rostra." if "imported" in sys.argv else path
-        for name in exported or [name for name, value in vars(module).items() if getattr(value, "__module__", "").startswith(home)]:
-            value = getattr(module, name)
-            if name.startswith("_"):
-                continue
-            if inspect.isclass(value):
-                yield from ((f"{path}.{name}{end}", found) for end, found in members(value))
-            if exported or inspect.isclass(value):
-                yield f"{path}.{name}", ["value", []]
-        if hasattr(module, "registered"):
-            yield f"{path}.registered", call(module.registered)
+    for path, value in public_values():
+        yield path, ["value", []]
+        if inspect.isclass(value):
+            yield from ((path + end, found) for end, found in members(value))
+    for name in WITH_REGISTERED:
+        yield f"rostra.client.{name}.registered", call(importlib.import_module(f"rostra.client.{name}").registered)
 
 
 if __name__ == "__main__":

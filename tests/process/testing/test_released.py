@@ -81,10 +81,8 @@ def git(*arguments: str) -> str:
     return subprocess.run(["git", "-C", ROOT, *arguments], capture_output=True, text=True, check=True).stdout
 
 
-def interface(environment: dict[str, str], folder: Path, *arguments: str) -> dict[str, Any]:
-    printed = subprocess.run(
-        [sys.executable, "-P", INTERFACE, *arguments], env={**os.environ, **environment}, stdout=subprocess.PIPE, check=True
-    )
+def interface(environment: dict[str, str], folder: Path) -> dict[str, Any]:
+    printed = subprocess.run([sys.executable, "-P", INTERFACE], env={**os.environ, **environment}, stdout=subprocess.PIPE, check=True)
     found = json.loads(printed.stdout)
     assert Path(found["file"]).is_relative_to(folder)
     return found["names"]
@@ -109,8 +107,8 @@ def accepts(new: list[Any], old: list[Any]) -> bool:
 
 
 def test_each_released_name_is_there_and_takes_the_same_arguments(version: str, tmp_path: Path) -> None:
-    old, new = interface(dict(program_of(version, tmp_path).environment), tmp_path), interface({}, ROOT, "imported")
-    assert {"rostra.client.Client()", "rostra.client.sync.Keys.put", "rostra.testing.Agent.add_service"} <= old.keys()
+    old, new = interface(dict(program_of(version, tmp_path).environment), tmp_path), interface({}, ROOT)
+    assert {"rostra.client.Client()", "rostra.client.sync.Client.keys.put", "rostra.testing.Agent.add_service"} <= old.keys()
     assert {name: (was, new.get(name)) for name, was in old.items() if name not in new or not accepts(new[name], was)} == {}
 
 
