@@ -15,13 +15,16 @@ from ..deploy.previous import NoHistory, commit_of, program_of, since
 pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 WRITER = """
-import os, pathlib, sys
-try:
+import importlib, os, pathlib, sys
+if os.environ["PYTHONPATH"]:  # a release, whose names do not follow this tree's
+    try:
+        model, disk = (importlib.import_module(name, "rostra.consensus") for name in (".core.model", ".storage.disk_store"))
+    except ImportError:  # version 0.2
+        model, disk = (importlib.import_module(name, "rostra.consensus") for name in (".model", ".disk_store"))
+    Entry, Write, DiskStore = vars(model)["Entry"], vars(model)["Write"], vars(disk)["DiskStore"]
+else:
     from rostra.consensus.core.model import Entry, Write
     from rostra.consensus.storage.disk_store import DiskStore
-except ImportError:  # version 0.2
-    from rostra.consensus.model import Entry, Write
-    from rostra.consensus.disk_store import DiskStore
 assert os.environ.get("PYTHONPATH", "/").split(":")[0] in sys.modules[DiskStore.__module__].__file__
 store = DiskStore(pathlib.Path(sys.argv[1]))
 last = store.recover().last_index

@@ -13,13 +13,15 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from ..harness.fork_server import RELEASE_VARIABLE
 from ..harness.program import Program
 
 ROOT: Final = Path(__file__).parents[3]
 SHARED: Final = ROOT / ".pytest_cache" / "released"
 SOURCES: Final = ("services", "gateway", "proto")
 START: Final = (
-    "import sys; sys.path[:] = [path for path in sys.path if path not in {ours!r}]; from rostra.cli.main import main; sys.exit(main())"
+    "import runpy, sys; sys.path[:] = [path for path in sys.path if path not in {ours!r}];"
+    "runpy.run_module('rostra.cli', run_name='__main__')"
 )
 LIMIT_S: Final = 60.0
 RELEASES: Final = {
@@ -73,7 +75,7 @@ def _unpack(version: str, folder: Path) -> None:
 def _program_in(folder: Path) -> Program:
     ours = [str(ROOT / source) for source in SOURCES]
     path = ":".join(str(folder / source) for source in SOURCES)
-    return Program([sys.executable, "-c", START.format(ours=ours)], {"PYTHONPATH": path})
+    return Program([sys.executable, "-c", START.format(ours=ours)], {"PYTHONPATH": path, RELEASE_VARIABLE: "1"})
 
 
 def _git(*arguments: str) -> subprocess.CompletedProcess[bytes]:

@@ -12,9 +12,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
-from rostra.testing.fork_server import import_agent, serve
-
 ROOT: Final = Path(__file__).parents[3]
+RELEASE_VARIABLE: Final = "RUNS_A_RELEASE"
 
 
 def main() -> int:
@@ -32,11 +31,22 @@ def main() -> int:
             sys.path.insert(0, str(ROOT))
             end(import_module(own["module"]).main() or 0)
 
+    import_agent, serve = fork_functions()
     import_agent()
     code = serve(prepare)
     if request.get("is_client"):
         end(code)
     return code
+
+
+def fork_functions() -> tuple[Any, Any]:
+    """Returns the functions that import the agent and serve requests. A release keeps its names when this tree renames them."""
+    if RELEASE_VARIABLE in os.environ:
+        released = vars(import_module(".fork_server", "rostra.testing"))
+        return released["import_agent"], released["serve"]
+    from rostra.testing.fork_server import import_agent, serve
+
+    return import_agent, serve
 
 
 def end(code: int) -> NoReturn:

@@ -33,6 +33,7 @@ while loader.step():
     pass
 sys.stdout.buffer.write(b"".join(Saver(loader.finish()).pieces()))
 """
+"""Runs in version 0.5, so its names must not follow a rename in this tree."""
 
 
 @pytest.fixture(autouse=True)
