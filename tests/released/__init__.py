@@ -1,4 +1,5 @@
-"""Runs the tests of a released version, unchanged, against the code of this tree: ``python -m tests.released``.
+"""Runs the tests of a released version against the command and the public modules of this tree: ``python -m tests.released``.
 
-``sets`` lists the tests, ``exceptions.toml`` those that must fail, and ``released_plugin`` applies the rules within pytest.
+``sets`` lists the tests, and ``exceptions.toml`` those that must fail. ``imports`` and ``command`` direct the tests at the new code, and
+``rules`` checks that it ran.
 """

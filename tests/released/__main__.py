@@ -10,20 +10,20 @@ import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from ..process.deploy.previous import LAST, ROOT, SOURCES, commit_of
+from ..process.deploy.previous import LAST, ROOT, commit_of
 from ..support import deprecations
-from .sets import FURTHER, STEADY
+from .imports import divide_imports
+from .sets import FURTHER, LEFT_OUT, STEADY
 
 HERE = Path(__file__).parent
 
 
 def check_out(commit, tree):
-    """Makes the tree of the commit, with links to the new code in place of its own."""
+    """Makes the tree of the commit, with its tests directed at the new code."""
     subprocess.run(["git", "clone", "--quiet", "--shared", "--no-checkout", ROOT, tree], check=True)
     subprocess.run(["git", "-C", tree, "checkout", "--quiet", "--detach", commit], check=True)
-    for source in SOURCES:
-        shutil.rmtree(tree / source)
-        (tree / source).symlink_to(ROOT / source)
+    divide_imports(tree)
+    shutil.copy(HERE / "command.py", tree / "conftest.py")
 
 
 def chosen_paths(tree, *, wants_all):
@@ -38,10 +38,10 @@ def chosen_paths(tree, *, wants_all):
 
 def run_pytest(tree, exceptions, arguments, new_tree=ROOT):
     """Returns the exit code."""
-    shutil.copy(HERE / "released_plugin.py", tree)
+    shutil.copy(HERE / "rules.py", tree / "released_rules.py")
     environment = os.environ | {"RELEASED_NEW_TREE": str(new_tree.resolve()), "RELEASED_EXCEPTIONS": json.dumps(exceptions)}
     filters = [f"-W{line}" for line in deprecations.FILTERS]
-    return subprocess.call([sys.executable, "-m", "pytest", "-p", "released_plugin", *filters, *arguments], cwd=tree, env=environment)
+    return subprocess.call([sys.executable, "-m", "pytest", "-p", "released_rules", *filters, *arguments], cwd=tree, env=environment)
 
 
 def main():
@@ -57,7 +57,7 @@ def main():
         check_out(commit, tree)
         paths = chosen_paths(tree, wants_all=options.all)
         print(f"The tests of {commit[:8]} against the code in {ROOT}:", *paths, flush=True)
-        return run_pytest(tree, exceptions, [*for_pytest, *paths])
+        return run_pytest(tree, exceptions, [*(f"--deselect=tests/{name}" for name in LEFT_OUT), *for_pytest, *paths])
 
 
 if __name__ == "__main__":

@@ -5,11 +5,15 @@ STEADY = {
     "DNS": ("smoke/test_dns.py",),
     "gRPC": ("smoke/test_grpc.py",),
     "commands": ("process/test_cli.py", "process/test_explain.py", "unit/cli/test_keys.py", "unit/cli/test_watch.py"),
-    "Python client": ("process/client/test_agents.py", "process/client/test_sync.py", "unit/client/test_moments.py"),
-    "container labels": ("unit/local/sources/test_container_instances.py",),
+    "Python client": ("process/client/test_agents.py", "process/client/test_sync.py", "unit/client/test_http.py"),
 }
 """What CI runs. These need only Python, and do not depend on the load."""
 
+COMMANDS = (
+    "access_control changes commands completion event explain grant init keyring_and_rtt keys main members move operator_raft proto query "
+    "rotate_token snapshot status up watch xds_bootstrap"
+)
+CLIENT = "arguments http locks settings stream watching"
 FURTHER = (
     "process/client",
     "process/cluster/test_keys.py",
@@ -20,11 +24,35 @@ FURTHER = (
     "process/test_grpc.py",  # this and the next are in smoke since 0.8
     "process/test_http.py",
     "process/testing/test_application.py",
-    "process/testing/test_faults.py",
     "process/testing/test_plugin.py",
-    "unit/cli",
-    "unit/client",
-    "unit/gateway/api",
-    "unit/local/sources",
+    *(f"unit/cli/test_{name}.py" for name in COMMANDS.split()),
+    *(f"unit/client/test_{name}.py" for name in CLIENT.split()),
+    "unit/client/serving/test_asgi.py",
 )
-"""What ``--all`` adds. Some also use private names, so a failure needs a reader."""
+"""What ``--all`` adds. The other files of ``unit/cli`` and ``unit/client`` need internal names."""
+
+LEFT_OUT = (
+    # These patch the process of the command, or a private name of the client.
+    "process/client/test_fork.py::test_case[child_does_not_keep_a_worker_registered",
+    "unit/cli/test_changes.py::test_follow_goes_on",
+    "unit/cli/test_commands.py::test_ctrl_c",
+    "unit/cli/test_init.py::test_a_full_disk",
+    "unit/cli/test_main.py::test_catalog_is_the_role",
+    "unit/cli/test_main.py::test_ctrl_c",
+    "unit/cli/test_main.py::test_the_agent_and_the_roles",
+    "unit/cli/test_snapshot.py::test_inspect_reads_a_pipe",
+    "unit/cli/test_snapshot.py::test_save_puts_nothing_but_the_backup",
+    "unit/cli/test_status.py::test_a_backup_that_is_due",
+    "unit/cli/test_status.py::test_a_dead_gateway",
+    "unit/cli/test_status.py::test_a_script_finds_the_roles",
+    "unit/client/test_watching.py::test_a_stale_read_replaces",
+    "unit/client/test_watching.py::test_more_first_calls_than_copies",
+    "unit/client/test_watching.py::test_settings_outlast_a_refused_token",
+    "unit/client/test_watching.py::test_without_servers_choose",
+    # Its arguments are too long for a process.
+    "unit/cli/test_keys.py::test_keys_are_written_in_transactions",
+    # These start version 0.3, as the same tests of this tree do.
+    "process/keys/test_history.py::test_servers_agree_after_an_upgrade",
+    "process/keys/test_undo.py::test_an_agent_of_version_0_3",
+)
+"""The tests in these files that cannot run against the command and the public modules, by the start of their ID."""
