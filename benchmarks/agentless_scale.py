@@ -51,10 +51,10 @@ from rostra.errors import RostraError
 from rostra.v1.agentless_pb2 import SendHeartbeatRequest
 from rostra.v1.catalog_pb2 import HEALTH_STATUS_PASSING
 from rostra.v1.common_pb2 import ConnectedReplica
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
 from rostra.views.servers import Servers
-from rostra.views.upstreams import FixedUpstreams, Upstream
 
 SIMULATED: Final = 4
 REAL_EVERY: Final = 20

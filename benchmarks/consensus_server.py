@@ -17,10 +17,10 @@ import uvloop
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
+from rostra.common.listener.doors import Door
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.gossip import GossipStatus, MemberEvent, Members
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.consensus.core.timing import scaled_timing
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings

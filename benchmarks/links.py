@@ -24,7 +24,7 @@ from rows import Row
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
-from rostra.catalog.serving.datacenter_route import UNUSED_S
+from rostra.catalog.federation.datacenter_route import UNUSED_S
 from rostra.views.limits import DEFAULT_LIMITS
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.machines import Machine

@@ -27,8 +27,6 @@ import uvloop
 from msgspec.structs import replace
 
 from rostra.agent.compose.composition import compose
-from rostra.agent.config import Loaded, Settings, load
-from rostra.agent.config.settings import AclTokens
 from rostra.agent.context import ProcessContext
 from rostra.agent.reloading import Reloader
 from rostra.agent.supervision import Manager
@@ -44,9 +42,11 @@ from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.telemetry.garbage import disable_full_collections
+from rostra.config import Loaded, Settings, load
+from rostra.config.settings import AclTokens
 from rostra.errors import RostraError, Unsupported
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
-from rostra.views.limited_reader import LimitedReader
+from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.reader import Reading
 
 SERVICES: Final = 500

@@ -28,16 +28,16 @@ import rostra
 from docs.reference import lists
 from docs.reference.markup import Page, cell, code, table
 from docs.reference.python_api import python_api
-from rostra.agent.config.help import default_text
-from rostra.agent.config.key import Key, Support
-from rostra.agent.config.keys import DEFINITION_FIELDS, GROUPS, SETTINGS
 from rostra.agent.node.metrics import UP, UP_MEANS
 from rostra.cli.described import CommandText, FlagText, commands
 from rostra.cli.exits import EXIT_CODES
 from rostra.cli.main import CLIENTS, SERVERS, TOOLS
-from rostra.common.rpc.who_may_call import Listener, offered
+from rostra.common.listener.who_may_call import Listener, offered
 from rostra.common.telemetry.consul_names import GROUPS as METRIC_GROUPS
 from rostra.common.telemetry.consul_names import PREFIX, prometheus_name
+from rostra.config.help import default_text
+from rostra.config.key import Key, Support
+from rostra.config.keys import DEFINITION_FIELDS, GROUPS, SETTINGS
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.console.endpoints import DESCRIPTIONS as CONSOLE_DESCRIPTIONS
 from rostra.gateway.http.request import READ_PARAMETERS

@@ -46,7 +46,7 @@ NOT_NEEDED = (
     "rostra.gateway.console", "rostra.envoy", "rostra.client", "rostra.cli.commands", "rostra.testing", "rich", "dns", "yaml", "botocore",
     "opentelemetry", "html", "http.client", "http.server", "urllib.request", "wsgiref", "tempfile", "logging.handlers",
 )  # fmt: skip
-FOR_LINKS = ("rostra.agent.admission.link_dialler", "rostra.catalog.links.channel", "rostra.catalog.serving.link_route")
+FOR_LINKS = ("rostra.agent.admission.link_dialler", "rostra.catalog.links.channel", "rostra.catalog.federation.link_route")
 """A link arrives through the log, where no caller could receive a failed import."""
 ONLY_FOR_TLS = ("cryptography", "email")
 LATE_PATHS = (

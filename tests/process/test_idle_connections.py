@@ -21,7 +21,7 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from rostra.client import Client
-from rostra.common.http_route import HttpRoute, http_url
+from rostra.common.net.http_route import HttpRoute, http_url
 from rostra.common.rpc import channels
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker_engine import DockerEngine

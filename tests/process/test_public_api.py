@@ -16,7 +16,7 @@ from google.protobuf.descriptor_pool import DescriptorPool
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 
-from rostra.common.rpc.who_may_call import ROWS, Listener, offered
+from rostra.common.listener.who_may_call import ROWS, Listener, offered
 from rostra.standard.status_pb2 import ErrorInfo
 from rostra.v1 import catalog_pb2, consensus_pb2, dns_pb2, gossip_pb2, keys_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub

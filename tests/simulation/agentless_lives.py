@@ -27,8 +27,8 @@ from rostra.local.role import LocalRole, LocalSettings
 from rostra.v1 import agent_pb2
 from rostra.v1.maintenance_pb2 import OrderMaintenanceRequest
 from rostra.v1.maintenance_pb2_grpc import MaintenanceServiceStub
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.virtual_time import in_virtual_time
 from tests.unit.catalog.agentless.leader import leading
 from tests.unit.catalog.fake_consensus_servicer import IDENTITY

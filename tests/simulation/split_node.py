@@ -10,19 +10,19 @@ from contextlib import contextmanager
 from functools import cache
 from types import SimpleNamespace
 
-from rostra.agent.config import load
-from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.agent.folder import DataFolder
 from rostra.agent.layout.identity import NodeIdentity
 from rostra.agent.node.link import Link
 from rostra.agent.node.relay import Relay
 from rostra.agent.node.sole_roles import take_node_id
 from rostra.agent.tokens import AgentTokens
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import HealthCheckResponse
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.config import load
+from rostra.config.addresses.machine import InterfaceAddress, Machine
 from rostra.errors import Unavailable
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc, processes_pb2_grpc
 from rostra.version import VERSION

@@ -22,7 +22,7 @@ ADVICE = re.compile(
 """A command to delete, empty, move or restore, or to use another directory. It needs an object, so that names and errors do not match."""
 WORDS = ("elete ", "ipe ", "rase ", "estore", "mpty ", "ove ", "rostra leave", " director", "-init-from ")
 """Each match has one of them."""
-HELP_FILES = ("cli/main.py", "gateway/openapi.py", "agent/config/rows/")
+HELP_FILES = ("cli/main.py", "gateway/openapi.py", "config/rows/")
 HELP_CALLS = {"Parser", "parser.switch", "parser.value", "parser.values"}
 
 FOLLOWED = {
@@ -125,7 +125,7 @@ EXCLUDED = {
     ("rotate_all.py", "Revoke the login for etcd"): "revokes a credential",
     ("rotate_all.py", "Logins by"): "revokes a credential",
     ("rotate_token.py", "initial_management"): "revokes a credential",
-    ("cli/rotation.py", "Nodes or tokens keep appearing"): "removes a setting",
+    ("cli/operations/rotation.py", "Nodes or tokens keep appearing"): "removes a setting",
     ("local/refusals.py", "It has a token of its own"): "removes a setting",
     ("container_routes.py", "it has no label"): "removes a label",
     ("console/runners.py", "delete the check"): "deregisters one check",

@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from rostra.agent.config import load
+from rostra.config import load
 from tests.process.pages.page import steps
 
 from .deploy_files import DEPLOY, SPLIT, documents

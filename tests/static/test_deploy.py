@@ -22,9 +22,9 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from rostra.agent import supervision
-from rostra.agent.config import load
-from rostra.agent.config.values import ALL_ROLES
 from rostra.cli.commands import init
+from rostra.config import load
+from rostra.config.values import ALL_ROLES
 from rostra.errors import ConfigError
 from rostra.version import VERSION
 from tests.support.lock import LOCK, locked_versions

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from rostra.agent.config.values import ALL_ROLES
+from rostra.config.values import ALL_ROLES
 
 from .deploy_files import DEPLOY
 

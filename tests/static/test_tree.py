@@ -7,6 +7,7 @@ import gc
 import re
 import subprocess
 import sys
+from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from functools import cache
 from pathlib import Path
@@ -19,16 +20,16 @@ ROLES = ("gossip", "consensus", "catalog", "dns", "local", "gateway")
 CORES = {
     "common": "access/* filters/* model/* backup/* agent_api/guard agent_api/rules",
     "agent": "layout/identity_rules",
-    "views": "barriers failover preference view",
+    "views": "barriers failover/core failover/preference view",
     "gossip": "wire/* swim/* serf/* core effects",
     "consensus": "core/*",
     "catalog": "store/* core/* acl/writes acl/copies acl/first_token acl/expired_tokens serving/idle_commands "
     " acl/logins/addresses acl/logins/bindings acl/logins/keys acl/logins/oidc_state acl/logins/settings "
     "acl/logins/web_tokens backup/backup cluster/reconcile cluster/server_health console/change_lists console/finder console/history "
-    "console/impact console/locks console/overview console/rows console/window driver/watched_keys driver/publisher streams/watch_stream "
+    "console/impact console/locks console/overview console/rows console/window topics/watched_keys topics/publisher streams/watch_stream "
     "driver/state_age "
-    "serving/key_reads serving/transaction_reads queries/results serving/access_reads "
-    "selection/pages selection/selector selection/sieve serving/command_rights sessions/timers backup/retention "
+    "serving/key_reads serving/transaction_reads queries/results authorization/access_reads "
+    "selection/pages selection/selector selection/sieve authorization/command_rights sessions/timers backup/retention "
     "sessions/timer_queue agentless/timers",
     "dns": "core/*",
     "local": "core event_buffer external/core external/rules external/share refusals spellings tags/overrides",
@@ -142,15 +143,26 @@ def test_every_package_says_what_it_is_for_and_that_it_is_typed() -> None:
             assert (package / "py.typed").exists(), f"{named(package)} has no py.typed"
 
 
-MAPPED = (*ROLES, "xds", "agent", "client", "views", "common/rpc", "common/model", "common/access")
+MAPPED = (
+    *ROLES, "xds", "agent", "config", "client", "views",
+    *(f"common/{name}" for name in ("rpc", "listener", "loop", "files", "net", "text", "model", "access")),
+    *(f"cli/{name}" for name in ("acl", "kv", "explain", "operations", "moving", "processes")),
+)  # fmt: skip
 
 
-@pytest.mark.parametrize("folder", [*(each for each in folders(*MAPPED) if each.name != "checks"), folder_of("common")], ids=named)
+@pytest.mark.parametrize(
+    "folder", [*(each for each in folders(*MAPPED) if each.name != "checks"), folder_of("common"), folder_of("cli")], ids=named
+)
 def test_the_map_of_a_package_names_each_of_its_parts(folder: Path) -> None:
     """In the ``__init__.py``, in the order of the data."""
     text = (folder / "__init__.py").read_text()
     parts = {path.stem for path in folder.glob("[!_]*.py")} | {path.parent.name for path in folder.glob("*/__init__.py")}
     assert {part for part in parts if f"``{part}``" not in text} == set()
+
+
+def test_only_the_tables_of_commands_and_records_have_over_30_modules() -> None:
+    sizes = Counter(named(path.parent) for path in MODULES if path.name != "__init__.py")
+    assert {package for package, size in sizes.items() if size > 30} == {"services/rostra/cli/commands", "services/rostra/common/model"}
 
 
 def test_every_module_has_a_docstring() -> None:
@@ -185,8 +197,8 @@ def test_imports_follow_the_layers_and_form_no_cycle() -> None:
     [
         ("insecure_channel", {"services/rostra/common/rpc/channels.py", CHECKS_OF_USERS, PROGRAMS_OF_USERS}),
         ("secure_channel", {"services/rostra/common/rpc/channels.py", CHECKS_OF_USERS, PROGRAMS_OF_USERS}),
-        ("add_insecure_port", {"services/rostra/common/rpc/doors.py"}),
-        ("add_secure_port", {"services/rostra/common/rpc/doors.py"}),
+        ("add_insecure_port", {"services/rostra/common/listener/doors.py"}),
+        ("add_secure_port", {"services/rostra/common/listener/doors.py"}),
     ],
 )
 def test_channels_and_ports_are_made_in_one_place_that_knows_of_tls(called: str, allowed: set[str]) -> None:
@@ -230,7 +242,7 @@ def test_functions_that_some_builds_of_python_lack_are_used_only_where_there_is_
     """These need a newer glibc or kernel than the Pythons of conda-forge and uv were built for."""
     newer = re.compile(r"\bos\.(memfd_create|MFD_|pidfd_|P_PIDFD|eventfd|timerfd|copy_file_range|getrandom|preadv|pwritev|splice|setns)")
     found = {named(path) for path in MODULES if newer.search(path.read_text())}
-    assert found == {f"services/rostra/common/{name}.py" for name in ("memory_files", "programs/command", "telemetry/log_queue")}
+    assert found == {f"services/rostra/common/{name}.py" for name in ("files/memory_files", "programs/command", "telemetry/log_queue")}
 
 
 def test_client_commands_import_no_server_library() -> None:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from rostra.common.rpc.write_queue import MAX_WAITING_BYTES, WriteQueue
+from rostra.common.listener.write_queue import MAX_WAITING_BYTES, WriteQueue
 
 
 @asynccontextmanager

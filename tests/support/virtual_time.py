@@ -18,8 +18,8 @@ from contextlib import contextmanager
 from functools import partial, wraps
 from typing import Any, Final, TypeVar, TypeVarTuple
 
-from rostra.common import disk_threads
-from rostra.common.rpc import time_slices
+from rostra.common.files import disk_threads
+from rostra.common.loop import time_slices
 
 Result = TypeVar("Result")
 Arguments = TypeVarTuple("Arguments")

@@ -10,7 +10,7 @@ ROOT = Path(__file__).parents[2]
 PROGRAM = """
 import asyncio, socket, sys
 import grpc, uvloop
-from rostra.common.rpc.wake_ups import take_all_wake_ups
+from rostra.common.loop.wake_ups import take_all_wake_ups
 from tests.support.waiting import eventually
 
 async def main():

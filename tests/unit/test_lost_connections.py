@@ -11,7 +11,7 @@ import uvloop
 
 from rostra.agent.node.metrics_port import StartupProbes
 from rostra.client.connection import Connection
-from rostra.common import http_exchange, http_route
+from rostra.common.net import http_exchange, http_route
 from rostra.local.checks import h2ping, tunnel
 
 

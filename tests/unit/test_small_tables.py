@@ -23,7 +23,7 @@ def test_each_table_that_forgets_is_listed():
         for path in folder.rglob("*.py"):
             module = ".".join(path.relative_to(folder.parent).with_suffix("").parts)
             found.update((module, limit) for limit in FORGETS.findall(path.read_text()))
-    assert ("views.callers", "MAX_TOKENS") in found
+    assert ("views.access.callers", "MAX_TOKENS") in found
     assert not found - {(module, limit) for module, limits in TABLES.items() for limit in (*limits, "self._limit")}
 
 

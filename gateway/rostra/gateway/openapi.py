@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from rostra.common.rpc.rates import Operation
+from rostra.common.listener.rates import Operation
 from rostra.gateway.api.base.rights import NO_RIGHTS
 from rostra.gateway.api.base.route import LARGE_BODY, TEXT_TYPE, Rated, Route, Table
 from rostra.gateway.console.parameters import KINDS, ORDERS, STATES

@@ -7,8 +7,8 @@ import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 
-from rostra.common.listening import OWN_PORTS, Ports
-from rostra.common.rpc.rates import Rates
+from rostra.common.listener.rates import Rates
+from rostra.common.net.listening import OWN_PORTS, Ports
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.metrics import QUERIES
 from rostra.gateway.reads.resultsets import UNUSED_S

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from rostra.common.listening import AS_MADE, Ownership
+from rostra.common.net.listening import AS_MADE, Ownership
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
-from rostra.views.callers import Callers
-from rostra.views.limited_reader import LimitedReader
+from rostra.views.access.callers import Callers
+from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.reader import Reader
 
 

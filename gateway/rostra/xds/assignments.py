@@ -15,12 +15,12 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.part import Part
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import Busy, PermissionDenied, RostraError, Timeout, Unavailable
-from rostra.views.callers import TokenUnchecked
+from rostra.views.access.callers import TokenUnchecked
 from rostra.views.reader import Reader, Reading
 from rostra.xds import metrics
 from rostra.xds.names import Names

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterable, AsyncIterator
 import grpc
 
 from rostra.common.first_use import first_use
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.xds import metrics
 from rostra.xds.assignments import Assignments
 from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE

@@ -1,7 +1,6 @@
-"""The agent process: selects, builds and connects the roles, runs them, and leaves the cluster.
+"""The agent process: selects, builds and connects the roles, runs them, and leaves the cluster. Its settings come from ``rostra.config``.
 
 ``main``         the life of a process: load, identify, build, run, stop; with ``banner``, the text at start
-``config``       the settings of the process; a role gets settings of its own
 ``tls``          certificates for channels and listeners
 ``signals``      handlers of SIGINT, SIGTERM, SIGHUP, SIGUSR1 and SIGUSR2
 ``reloading``    passes changed settings to their readers; ``file_watch`` reloads when a file changes

@@ -5,11 +5,11 @@ from __future__ import annotations
 import socket
 from typing import Final
 
-from rostra.agent.config import Settings
 from rostra.agent.own_ports import Port, is_in_use
-from rostra.common.listening import UNIX
 from rostra.common.model.addresses import host_port
 from rostra.common.model.identity import Identity
+from rostra.common.net.listening import UNIX
+from rostra.config import Settings
 from rostra.version import VERSION
 
 IN_USE: Final = "in use"

@@ -11,7 +11,6 @@ from typing import Generic, TypeVar
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from rostra.agent.config import Settings
 from rostra.agent.folder import DataFolder
 from rostra.agent.process import Role
 from rostra.agent.reloading import Reloader
@@ -19,16 +18,17 @@ from rostra.agent.tokens import AgentTokens
 from rostra.agent.vitals import Measure
 from rostra.agent.wiring import Wiring
 from rostra.common.hints import Hint, HintReader, Publishers
-from rostra.common.listening import OWN_PORTS, Ownership, Ports
+from rostra.common.listener.rates import Rates, RateSettings
+from rostra.common.listener.who_may_call import SERVICES_OF
+from rostra.common.listener.write_queue import WriteQueue
 from rostra.common.model.catalog import AGENT_META, Node, locality_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import tagged_addresses
+from rostra.common.net.listening import OWN_PORTS, Ownership, Ports
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness
-from rostra.common.rpc.rates import Rates, RateSettings
-from rostra.common.rpc.who_may_call import SERVICES_OF
-from rostra.common.rpc.write_queue import WriteQueue
+from rostra.config import Settings
 
 R_co = TypeVar("R_co", bound=Role, covariant=True)
 

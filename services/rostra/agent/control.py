@@ -13,8 +13,6 @@ from typing import Final
 
 from grpc import aio
 
-from rostra.agent.config.effective import described
-from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.context import ProcessContext
 from rostra.agent.departure import Consensus, RemovalRefused, hand_over, leave_raft, pass_on_vote
 from rostra.agent.host import host_facts
@@ -22,11 +20,13 @@ from rostra.agent.node.node import Node
 from rostra.agent.node.own import LAST_ANSWER_S
 from rostra.agent.node.roster import tcp_address
 from rostra.common.access.operations import GossipOperation
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.system import MAXRSS_UNIT_BYTES
+from rostra.config.effective import described
+from rostra.config.roles import WITHOUT_DOOR
 from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.v1.agent_pb2 import StreamLogsResponse
 from rostra.v1.processes_pb2 import ProcessOrder

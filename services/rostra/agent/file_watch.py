@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from rostra.agent.config.settings import Settings
 from rostra.common.part import Part
+from rostra.config.settings import Settings
 
 LOOK_S: Final = 1.0
 

@@ -15,7 +15,7 @@ from rostra.agent.upstream.elections import OWN, Elections, Outcome
 from rostra.agent.vitals import PATIENCE_S as LAG_PATIENCE_S
 from rostra.agent.vitals import Measure
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.lag import Lag
 from rostra.common.model.servers import FIRST_START_S, is_server, server_address
 from rostra.common.part import Part

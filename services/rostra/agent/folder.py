@@ -18,12 +18,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.shared_ports import SharedPorts
-from rostra.common.durable import make_folder, replace_file
-from rostra.common.listening import OWN_PORTS, Ports
-from rostra.common.locks import Taken, lock_file
-from rostra.common.text_files import as_utf8
+from rostra.common.files.durable import make_folder, replace_file
+from rostra.common.files.locks import Taken, lock_file
+from rostra.common.net.listening import OWN_PORTS, Ports
+from rostra.common.text.text_files import as_utf8
+from rostra.config.roles import WITHOUT_DOOR
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")

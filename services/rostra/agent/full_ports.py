@@ -13,8 +13,8 @@ from prometheus_client import Gauge
 
 from rostra.agent.housekeeping import next_round
 from rostra.agent.own_ports import DESCRIPTORS, own_sockets
-from rostra.common.port_budgets import BUDGETS
-from rostra.common.rpc.time_slices import in_slices
+from rostra.common.loop.time_slices import in_slices
+from rostra.common.net.port_budgets import BUDGETS
 from rostra.common.telemetry import troubles
 
 SHOWN_S: Final = 15.0

@@ -17,8 +17,8 @@ from typing import Final
 
 from prometheus_client import Gauge, Histogram
 
-from rostra.common.beats import beat_after, next_beat, until_beat_s
-from rostra.common.port_budgets import open_files_limit
+from rostra.common.loop.beats import beat_after, next_beat, until_beat_s
+from rostra.common.net.port_budgets import open_files_limit
 from rostra.common.system import O_PATH
 from rostra.common.telemetry.garbage import IDLE, Garbage
 from rostra.common.telemetry.runtime import RUNTIME, SATURATIONS

@@ -39,11 +39,6 @@ import rostra.views.metrics  # noqa: F401 - every process exports these metrics,
 from rostra.agent.banner import banner, dev_role_banner
 from rostra.agent.compose.composition import Composition, compose
 from rostra.agent.compose.node import build_checks, build_vitals, external_log
-from rostra.agent.config import Loaded, load
-from rostra.agent.config.flags import asks_for_help
-from rostra.agent.config.layouts.shared import LOCAL_IN_GATEWAY
-from rostra.agent.config.load import source_files
-from rostra.agent.config.settings import Logs, Settings
 from rostra.agent.context import ProcessContext, combine
 from rostra.agent.folder import DataFolder
 from rostra.agent.node.waiting_port import WaitingPort
@@ -57,15 +52,20 @@ from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 from rostra.agent.workers import WORKER_VARIABLE, end_with_parent
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.shared_folder import is_in_consuls
+from rostra.common.loop.wake_ups import take_all_wake_ups
 from rostra.common.model.identity import Identity
-from rostra.common.name_lookup import use_name_lookup
+from rostra.common.net.name_lookup import use_name_lookup
 from rostra.common.process_limits import set_agent_limits, shared_opener
-from rostra.common.rpc.wake_ups import take_all_wake_ups
-from rostra.common.shared_folder import is_in_consuls
 from rostra.common.telemetry import logs
 from rostra.common.telemetry.log_queue import QUEUE
 from rostra.common.tracing.export import exporting
+from rostra.config import Loaded, load
+from rostra.config.flags import asks_for_help
+from rostra.config.layouts.shared import LOCAL_IN_GATEWAY
+from rostra.config.load import source_files
+from rostra.config.settings import Logs, Settings
 from rostra.errors import ConfigError, RostraError
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ T = TypeVar("T")
 def main(argv: Sequence[str], role: str | None) -> int:
     """Runs the process until a signal, ``rostra leave`` or a failure ends it. Returns the exit code."""
     if asks_for_help(argv):
-        from rostra.agent.config.help import help_text
+        from rostra.config.help import help_text
 
         print(help_text(role))
         return EXIT_OK

@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.agent.config.addresses.machine import is_local, is_unspecified, this_machine
-from rostra.common.listening import bind_error
 from rostra.common.model.addresses import host_port
+from rostra.common.net.listening import bind_error
+from rostra.config.addresses.machine import is_local, is_unspecified, this_machine
 
 DESCRIPTORS: Final = "/proc/self/fd"
 MAPPED: Final = "::ffff:"

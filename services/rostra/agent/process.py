@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from rostra.agent.housekeeping import keep_house
-from rostra.common.rpc.time_slices import let_threads_interrupt_slices
+from rostra.common.loop.time_slices import let_threads_interrupt_slices
 from rostra.common.telemetry.garbage import disable_full_collections
 from rostra.errors import RostraError
 

@@ -14,11 +14,11 @@ from typing import Any, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from rostra.agent.config import Loaded, Settings
-from rostra.agent.config.keys import SETTINGS
-from rostra.agent.config.rules import HTTP_ALIASES
 from rostra.agent.supervision import Manager
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
+from rostra.config import Loaded, Settings
+from rostra.config.keys import SETTINGS
+from rostra.config.rules import HTTP_ALIASES
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")

@@ -16,8 +16,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from rostra.common.accepting import PAUSE_S
-from rostra.common.listening import Ownership, Ports, bind_path
+from rostra.common.net.accepting import PAUSE_S
+from rostra.common.net.listening import Ownership, Ports, bind_path
 
 ANSWER_S: Final = 2.0
 _ANY: Final = "any"

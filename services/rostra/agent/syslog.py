@@ -8,9 +8,9 @@ import socket
 from logging.handlers import SysLogHandler
 from typing import Final
 
-from rostra.agent.config.settings import Logs
 from rostra.common.telemetry.log_queue import Sink
 from rostra.common.telemetry.logs import LEVELS, JsonFormatter, Output, TextFormatter
+from rostra.config.settings import Logs
 
 log = logging.getLogger("rostra.agent")
 

@@ -16,10 +16,10 @@ from typing import Final
 
 import msgspec
 
-from rostra.agent.config.settings import Acl, AclTokens
-from rostra.common.disk_threads import on_disk
-from rostra.common.durable import replace_file
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.durable import replace_file
 from rostra.common.model.secret import SECRET, is_secret
+from rostra.config.settings import Acl, AclTokens
 from rostra.errors import BadRequest, NotFound, RostraError
 
 log = logging.getLogger("rostra.agent")

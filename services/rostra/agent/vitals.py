@@ -15,12 +15,12 @@ from prometheus_client import Gauge
 from rostra.agent.full_ports import watch_ports
 from rostra.agent.housekeeping import next_round
 from rostra.agent.own_ports import OwnPorts
-from rostra.common.disk_threads import on_disk
-from rostra.common.durations import format_duration
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.lag import Lag
 from rostra.common.part import Part
 from rostra.common.telemetry import troubles
 from rostra.common.telemetry.disk import measure_disks
+from rostra.common.text.durations import format_duration
 from rostra.errors import FOR_CLIENTS
 
 if TYPE_CHECKING:

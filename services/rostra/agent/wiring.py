@@ -9,16 +9,16 @@ from typing import cast
 from grpc import aio
 from msgspec.structs import replace
 
-from rostra.agent.config import Settings
-from rostra.agent.config.roles import SERVER_ROLES
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.channel import RenewableChannel
 from rostra.agent.tls.connector import CertificateNames, SecureConnector
+from rostra.common.listener.addressee import AddressedChannel, Addressee
 from rostra.common.role_clients.held import HeldChannel, StandIn
-from rostra.common.rpc.addressee import AddressedChannel, Addressee
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.views.upstreams import FixedUpstreams, Upstream, Upstreams
+from rostra.config import Settings
+from rostra.config.roles import SERVER_ROLES
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream, Upstreams
 
 
 class Wiring:

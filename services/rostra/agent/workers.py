@@ -20,15 +20,15 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from rostra.agent.config.key import VARIABLE_PREFIX
-from rostra.common.disk_threads import on_disk
-from rostra.common.durable import replace_file
-from rostra.common.listening import UNIX
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.durable import replace_file
+from rostra.common.loop.back_off import BackOff
 from rostra.common.model.identity import Identity
+from rostra.common.net.listening import UNIX
 from rostra.common.process_limits import start_program
 from rostra.common.programs.command import KILL_LIMIT_S, end_of
-from rostra.common.rpc.back_off import BackOff
 from rostra.common.system import IS_MACOS, terminate_with_parent
+from rostra.config.key import VARIABLE_PREFIX
 from rostra.errors import ConfigError
 
 PARENT_VARIABLE: Final = "_ROSTRA_PARENT"

@@ -3,7 +3,7 @@ Its entry point is ``rostra.agent.compose.catalog``.
 
 Data flows one way::
 
-    servicers -> serving -> driver.command_writer -> consensus -> driver -> core -> store -> publications -> streams, blocking queries
+    servicers -> serving -> driver.command_writer -> consensus -> driver -> core -> store -> topics -> streams, blocking queries
 
 The state machine. Every version must apply a command alike, so these two are not divided by feature:
 
@@ -12,10 +12,14 @@ The state machine. Every version must apply a command alike, so these two are no
 
 Around it:
 
-``driver``     proposes commands, applies committed entries, publishes the changes
-``serving``    what all servicers share: rights, audit, fresh reads, other datacenters
-``selection``  plain reads: selects records by rights and conditions
-``cluster``    the leader's work on members and servers
+``driver``         proposes commands, and applies committed entries
+``topics``         publishes the changes to watchers
+``authorization``  finds the token of a request, and what it permits
+``audit``          the audit log
+``federation``     forwards requests to other datacenters
+``serving``        what all servicers share: fresh reads and authorized writes
+``selection``      plain reads: selects records by permissions and conditions
+``cluster``        the leader's work on members and servers
 
 One folder for each subject, with its gRPC service:
 

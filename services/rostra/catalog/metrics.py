@@ -10,6 +10,7 @@ from typing import Final
 from prometheus_client import Counter, Gauge, Histogram
 
 from rostra.catalog.store.store import Store
+from rostra.common.listener.rates import exceeded
 from rostra.common.model.autopilot import AutopilotState
 from rostra.common.model.catalog import Deregistration, HealthStatus, Registration
 from rostra.common.model.changes import Command, CommandGroup
@@ -17,7 +18,6 @@ from rostra.common.model.keys import KeyOperation, Transaction
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import is_server
 from rostra.common.model.sessions import CreateSession, DestroySession
-from rostra.common.rpc.rates import exceeded
 from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 
 APPLIED_INDEX: Final = Gauge("rostra_catalog_applied_index", "Last Raft log entry applied")

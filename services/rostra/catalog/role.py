@@ -33,6 +33,12 @@ from rostra.catalog.agentless.servicer import AgentlessServicer
 from rostra.catalog.agentless.settings import AgentlessSettings
 from rostra.catalog.agentless.timers import VirtualTimers
 from rostra.catalog.agentless.writes import OrderedWrites
+from rostra.catalog.audit.audit_file import AuditFile, AuditSettings
+from rostra.catalog.audit.audit_log import AuditLog
+from rostra.catalog.authorization.access_control import AccessControl, AccessSettings
+from rostra.catalog.authorization.agreement import ServerAgreement, Surroundings
+from rostra.catalog.authorization.token_topics import TokenTopics
+from rostra.catalog.authorization.token_watches import TokenWatches
 from rostra.catalog.backup.announcer import announce
 from rostra.catalog.backup.first_restore import FirstBackup, FirstRestore
 from rostra.catalog.backup.servicer import SnapshotServicer
@@ -55,6 +61,7 @@ from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.log_time import LogTimeKeeper
 from rostra.catalog.driver.node_operations import without_name_first
 from rostra.catalog.driver.read_rounds import ReadRounds
+from rostra.catalog.federation.datacenters import ConnectElsewhere, DatacenterRouter, nowhere
 from rostra.catalog.kv.key_names import check_new_names
 from rostra.catalog.kv.servicer import KeyValueServicer
 from rostra.catalog.links.channel import LinkChannel
@@ -64,23 +71,16 @@ from rostra.catalog.links.outgoing import OutgoingLinks
 from rostra.catalog.links.reader import LinkReader
 from rostra.catalog.queries.servicer import QueryServicer
 from rostra.catalog.selection.small import SmallReads
-from rostra.catalog.serving.access_control import AccessControl, AccessSettings
-from rostra.catalog.serving.agreement import ServerAgreement, Surroundings
-from rostra.catalog.serving.audit_file import AuditFile, AuditSettings
-from rostra.catalog.serving.audit_log import AuditLog
-from rostra.catalog.serving.datacenters import ConnectElsewhere, DatacenterRouter, nowhere
 from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.token_topics import TokenTopics
-from rostra.catalog.serving.token_watches import TokenWatches
 from rostra.catalog.serving.write_service import ClientWrites, NearWriter, OpenWriter
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.catalog.sessions.renewals import SessionRenewals
 from rostra.catalog.sessions.servicer import SessionServicer
 from rostra.catalog.streams.servicer import CatalogStreamServicer, another_cluster
 from rostra.common.access.modes import enforces
-from rostra.common.beats import next_beat
 from rostra.common.hints import HintReader, read_scope
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.model.admission import Heritage
 from rostra.common.model.authors import Author, AuthorKind
@@ -117,7 +117,7 @@ from rostra.v1.snapshot_pb2_grpc import add_SnapshotServiceServicer_to_server
 from rostra.views.reader import CatalogWriter
 
 if TYPE_CHECKING:
-    from rostra.catalog.serving.link_route import OutgoingLink
+    from rostra.catalog.federation.link_route import OutgoingLink
 
 log = logging.getLogger("rostra.catalog")
 

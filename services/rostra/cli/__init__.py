@@ -1,11 +1,18 @@
-"""The command line: Consul's verbs over Consul's public HTTP API, and the way into the agent and its roles.
+"""The command line: Consul's commands over the HTTP API, and the entry point of the agent and its roles.
 
-``main`` holds the table of commands and dispatches; each command is a module of ``commands``, imported only when it is asked for.
-What the ``acl`` commands share is in ``access_objects`` (the API), ``access_links`` (flags for rights), ``access_text`` (output) and
-``access_commands``. The ``move`` commands have their work in ``moving``. ``snapshot_files`` opens a backup.
-``image`` is the entry point of the container image. ``browser_login`` waits for the answer of a provider of single sign-on.
-``rotation`` decides the steps of ``rotate all``. ``refused_entries`` and ``dns_names`` have what ``explain`` asks of its own agent.
-``key_history`` serves the commands for old values of keys, and ``line_diff`` compares them.
-A client command needs the standard library alone, so that it starts fast: no gRPC, no server, no msgspec. The modules that
-all commands share also avoid ``argparse``, ``urllib`` and, at run time, ``typing``: together these take a quarter of the time of a command.
+``entry``       the ``rostra`` command; ``image`` is the entry point of the container image
+``main``        the table of commands; ``suggestions`` corrects an unknown one, and ``described`` lists them for ``completions``
+``commands``    one module for each command, imported only when it runs
+``flags``       parses flags; ``files`` and ``definitions`` read the files that they name
+``http_api``    the HTTP client, on top of ``http_wire``; ``console_data`` reads the data of the web console
+``output``      prints tables and JSON; ``exits`` has the exit codes
+``acl``         what the commands for access control share
+``kv``          what the commands for keys and locks share
+``explain``     what ``rostra explain`` requests from its own agent
+``operations``  backups, restarts and the rotation of secrets
+``moving``      the checks before and after a migration from Consul
+``processes``   the child processes of ``rostra lock`` and ``rostra up``
+
+A client command needs only the standard library, so that it starts fast: no gRPC, no server, no msgspec. The modules that all commands
+share also avoid ``argparse``, ``urllib`` and, at run time, ``typing``: together these take a quarter of the time of a command.
 """

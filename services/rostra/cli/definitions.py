@@ -10,13 +10,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from rostra.agent.config.definitions import read_definitions
-from rostra.agent.config.files import READERS
-from rostra.agent.config.keys import SETTINGS
-from rostra.agent.config.raw_values import Diagnostics
 from rostra.cli.output import complain, reason_of
-from rostra.common.document import SyntaxProblem, read_hcl, read_json
-from rostra.common.text_files import decode
+from rostra.common.text.document import SyntaxProblem, read_hcl, read_json
+from rostra.common.text.text_files import decode
+from rostra.config.definitions import read_definitions
+from rostra.config.files import READERS
+from rostra.config.keys import SETTINGS
+from rostra.config.raw_values import Diagnostics
 from rostra.errors import BadRequest, ConfigError
 
 ACRONYMS = frozenset({"grpc", "http", "id", "tcp", "tls", "ttl", "udp"})

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from rostra.agent.config.key import Kind
-from rostra.agent.config.keys import GROUPS
 from rostra.cli.flags import HelpAsked, Parser
 from rostra.cli.main import COMMANDS, SERVERS, function_of
+from rostra.config.key import Kind
+from rostra.config.keys import GROUPS
 
 FILES = ("path", "FILE", "FOLDER")
 """Words that say, in the name of a value, that it is a file."""

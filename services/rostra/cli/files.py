@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import IO, Any
 
 from rostra.cli.output import reason_of
-from rostra.common.durable import sync_folder
+from rostra.common.files.durable import sync_folder
 from rostra.common.system import sync_file
-from rostra.common.text_files import decode
+from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict, Unavailable
 
 FOR_ALL, FOR_OWNER = 0o644, 0o600
@@ -121,7 +121,7 @@ def data_of(argument: str, doing: str = "Error!") -> bytes:
 
 
 def text_of(argument: str, what: str) -> str:
-    """The text that an argument stands for, in any encoding that ``rostra.common.text_files`` knows. ``what`` names it in errors."""
+    """The text that an argument stands for, in any encoding that ``rostra.common.text.text_files`` knows. ``what`` names it in errors."""
     try:
         return decode(data_of(argument, f"Error loading {what}:"))
     except ValueError as error:
@@ -133,6 +133,6 @@ def json_of(text: str) -> Any:
     try:
         return json.loads(text)
     except (ValueError, RecursionError):
-        from rostra.common.document import plain_json  # only a mistake pays for the import
+        from rostra.common.text.document import plain_json  # only a mistake pays for the import
 
         return plain_json(text)

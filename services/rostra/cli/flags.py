@@ -261,7 +261,7 @@ def _unsigned(text: str) -> int:
 
 
 def _duration(text: str) -> float:
-    from rostra.common.durations import parse_duration  # only those who give one pay for it
+    from rostra.common.text.durations import parse_duration  # only those who give one pay for it
 
     return parse_duration(text)
 

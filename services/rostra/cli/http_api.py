@@ -19,7 +19,7 @@ from rostra.cli.flags import Namespace
 from rostra.cli.output import complain, reason_of
 from rostra.client.errors import BadSetting
 from rostra.client.settings import Settings, quote
-from rostra.common.text_files import decode
+from rostra.common.text.text_files import decode
 from rostra.connecting.blocking import open_socket
 from rostra.errors import OVERLOADED, BadRequest, RostraError, Unavailable
 

@@ -84,7 +84,8 @@ class Settings:
 
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
-        # As rostra.common.client_tls, which says why: the same certificates are good on every version of Python, and each one is trusted.
+        # As rostra.common.net.client_tls, which says why: the same certificates are good on every version of Python, and each one is
+        # trusted.
         context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
         if not _says_yes(self._environ.get("CONSUL_HTTP_SSL_VERIFY", "true")):
             context.check_hostname = False

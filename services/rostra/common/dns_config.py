@@ -13,7 +13,7 @@ TEN_YEARS_S = 87600 * 3600.0
 
 
 def _key(text: str, *, reloadable: bool = True, **options: object) -> tuple[tuple[str, object], ...]:
-    """Describes the configuration key of a field. ``options`` are fields of ``rostra.agent.config.key.Key``."""
+    """Describes the configuration key of a field. ``options`` are fields of ``rostra.config.key.Key``."""
     return (("help", text), ("reloadable", reloadable), *options.items())
 
 

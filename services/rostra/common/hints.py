@@ -25,11 +25,11 @@ from zlib import crc32
 
 from prometheus_client import Counter
 
-from rostra.common.accepting import PAUSE_S
-from rostra.common.disk_threads import on_disk
-from rostra.common.listening import Ownership, bind_path, remove_closed_socket
-from rostra.common.memory_files import open_in_memory
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.memory_files import open_in_memory
 from rostra.common.model.processes import ProcessState
+from rostra.common.net.accepting import PAUSE_S
+from rostra.common.net.listening import Ownership, bind_path, remove_closed_socket
 from rostra.common.part import Part
 from rostra.common.system import uptime_s
 from rostra.errors import RostraError

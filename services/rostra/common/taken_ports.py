@@ -19,7 +19,7 @@ FREE_S: Final = 10.0
 """A port must stay free for this long. Its owner may only be restarting."""
 KIND: Final = "port_closed"
 _AFTER_NAME: Final = ": cannot listen on "
-"""Follows the listener's name in the errors of ``rostra.common.listening``."""
+"""Follows the listener's name in the errors of ``rostra.common.net.listening``."""
 _IN_PART: Final = "Another address is open. "
 """Precedes the details of a listener that still serves clients."""
 

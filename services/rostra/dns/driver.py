@@ -10,9 +10,9 @@ import ssl
 from functools import partial
 from typing import Final
 
-from rostra.common.accepting import Listener
-from rostra.common.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports, remove_closed_socket
 from rostra.common.model.addresses import host_port
+from rostra.common.net.accepting import Listener
+from rostra.common.net.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports, remove_closed_socket
 from rostra.common.taken_ports import TakenPorts
 from rostra.dns.datagram import DatagramDoor
 from rostra.dns.responder import Responder

@@ -9,10 +9,10 @@ from typing import Final, Protocol, TypeAlias
 
 from msgspec import Struct
 
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind, instance_key
-from rostra.common.rpc.time_slices import in_slices
 from rostra.dns.core.explanations import HIDDEN, NO_NAME, Explanation, count_answered, explain, is_askable
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.responder import Responder, render

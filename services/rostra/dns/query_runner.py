@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.queries import Asker, QueryClient
 from rostra.common.rpc.caller import acting_for
+from rostra.common.text.durations import parse_duration
 from rostra.dns.core.found_queries import FoundQuery
 from rostra.dns.core.settings import DnsSettings
 from rostra.errors import BadRequest, NotFound, RostraError, Timeout

@@ -14,9 +14,9 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Entry, Topic, TopicKind
-from rostra.common.rpc.time_slices import in_slices
 from rostra.dns import metrics, question_log
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Target
 from rostra.dns.core.answers import with_target

@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.common.listening import OWN_PORTS, Ports
+from rostra.common.net.listening import OWN_PORTS, Ports
 from rostra.dns import metrics
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
@@ -24,8 +24,8 @@ from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
 from rostra.dns.servicer import DnsServicer
 from rostra.errors import RostraError
-from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader
+from rostra.views.streams.activity import IS_BACKGROUND
 
 _RETRY_S: Final = 0.5
 _LONGEST_RETRY_S: Final = 15.0

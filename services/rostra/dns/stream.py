@@ -7,9 +7,9 @@ import asyncio
 from collections import Counter
 from typing import Final, cast
 
-from rostra.common.accepting import has_unread_bytes
-from rostra.common.port_budgets import budget_of
-from rostra.common.sending import SendProgress
+from rostra.common.net.accepting import has_unread_bytes
+from rostra.common.net.port_budgets import budget_of
+from rostra.common.net.sending import SendProgress
 from rostra.dns import metrics
 from rostra.dns.core.wire import HEADER_SIZE, Transport
 from rostra.dns.responder import Responder

@@ -14,8 +14,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
-from rostra.common.accepting import Listener, as_streams
-from rostra.common.port_budgets import budget_of
+from rostra.common.net.accepting import Listener, as_streams
+from rostra.common.net.port_budgets import budget_of
 from rostra.connecting.streams import write_if_open
 from rostra.gossip.core import Core
 from rostra.gossip.effects import CoreEvent, OpenStream

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from rostra.common.disk_threads import DiskThreads
+from rostra.common.files.disk_threads import DiskThreads
 from rostra.errors import ConfigError, Unavailable
 from rostra.gossip.storage import KnownPeers, PoolStorage
 

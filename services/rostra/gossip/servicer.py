@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from rostra.common.beats import until_beat_s
+from rostra.common.loop.beats import until_beat_s
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MAX_MISSING, Member, MemberChange, MemberChangeKind, MemberStatus

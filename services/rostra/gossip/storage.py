@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.durable import make_folder, replace_file
+from rostra.common.files.durable import make_folder, replace_file
 from rostra.errors import BadRequest, ConfigError
 from rostra.gossip.wire.keyring import decode_key, encode_key
 

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, cast
 
-from rostra.common.listening import refusal
+from rostra.common.net.listening import refusal
 from rostra.errors import Unavailable
 from rostra.gossip.wire.address import Address
 

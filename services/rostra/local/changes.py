@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Final
 
 from rostra.common.agent_api.rules import MAINTENANCE
-from rostra.common.disk_threads import DiskThreads
+from rostra.common.files.disk_threads import DiskThreads
 from rostra.common.model.catalog import Check
 from rostra.common.telemetry import troubles
 from rostra.errors import Busy, RostraError

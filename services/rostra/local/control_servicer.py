@@ -8,14 +8,14 @@ from typing import Any, Protocol
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.agent_api.guard import OPEN, Guard
+from rostra.common.loop.time_slices import take_turn
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.caller import TOKEN
-from rostra.common.rpc.time_slices import take_turn
 from rostra.common.telemetry.logs import LEVELS
 from rostra.errors import BadRequest, PermissionDenied
 from rostra.local.credentials import OwnTokens
 from rostra.v1 import agent_pb2, common_pb2
-from rostra.views.callers import Callers, present_caller
+from rostra.views.access.callers import Callers, present_caller
 
 
 class Agent(Protocol):

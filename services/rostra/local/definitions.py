@@ -1,4 +1,4 @@
-"""Converts services and checks from configuration files. ``rostra.agent.config`` passes them as dictionaries with Consul's snake_case
+"""Converts services and checks from configuration files. ``rostra.config`` passes them as dictionaries with Consul's snake_case
 keys."""
 
 from __future__ import annotations
@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from rostra.common.agent_api.rules import is_script, name_checks
-from rostra.common.durations import parse_duration
 from rostra.common.model.catalog import (
     Check,
     CheckDefinition,
@@ -21,6 +20,7 @@ from rostra.common.model.catalog import (
 )
 from rostra.common.model.proxies import proxy_text
 from rostra.common.model.topics import node_check_key, node_service_key
+from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
 from rostra.local.core import Definitions
 

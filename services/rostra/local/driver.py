@@ -12,12 +12,12 @@ from typing import Final
 from prometheus_client import Gauge
 
 from rostra.common.agent_api.rules import is_script
-from rostra.common.client_tls import OwnTls
-from rostra.common.late_writes import LateWrites
+from rostra.common.files.late_writes import LateWrites
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, node_check_key
+from rostra.common.net.client_tls import OwnTls
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
 from rostra.local.changes import Change, Changes
 from rostra.local.checks.dialing import Dialer

@@ -10,7 +10,7 @@ from rostra.common.agent_api.guard import Guard
 from rostra.common.model.proto import event_to_proto
 from rostra.local.events import EventLog
 from rostra.v1 import event_pb2, event_pb2_grpc
-from rostra.views.callers import Callers, present_caller
+from rostra.views.access.callers import Callers, present_caller
 
 
 class EventServicer(event_pb2_grpc.EventServiceServicer):

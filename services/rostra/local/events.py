@@ -12,11 +12,11 @@ from typing import Final, NamedTuple, Protocol
 from prometheus_client import Counter
 
 from rostra.common.filters.events import matches
+from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.events import PREFIX, Event, decode_event
 from rostra.common.model.maintenance import NOTICE, notice_for
-from rostra.common.patterns import PatternError
 from rostra.common.role_clients.gossip import UserEvent
-from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.text.patterns import PatternError
 from rostra.errors import RostraError
 from rostra.local.core import LocalState
 from rostra.local.event_buffer import EventBuffer

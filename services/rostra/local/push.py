@@ -31,8 +31,8 @@ from rostra.local.node_refusal import NodeRefusal
 from rostra.local.refusals import described
 from rostra.local.spellings import catalog_key
 from rostra.local.tags.file import TagFile
-from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader, Reading, Writer
+from rostra.views.streams.activity import IS_BACKGROUND
 from rostra.views.view import View
 
 log = logging.getLogger("rostra.local")

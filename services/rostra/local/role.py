@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.common.client_tls import OwnTls
-from rostra.common.late_writes import LateWrites
+from rostra.common.files.late_writes import LateWrites
 from rostra.common.model.catalog import Node, Service
 from rostra.common.model.lag import Lag
+from rostra.common.net.client_tls import OwnTls
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.system import boot_id
 from rostra.errors import BadRequest, RostraError
@@ -33,7 +33,7 @@ from rostra.local.tags.file import TagFile
 from rostra.local.tokens.gone import GoneTokens
 from rostra.local.ttl_states import TtlStates
 from rostra.local.watched_writer import WatchedWriter
-from rostra.views.callers import Callers
+from rostra.views.access.callers import Callers
 from rostra.views.reader import Reader, Writer
 
 if TYPE_CHECKING:

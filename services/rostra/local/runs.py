@@ -24,8 +24,8 @@ from rostra.local.checks.dialing import Dialer, NotPermitted
 from rostra.local.checks.http import HttpCheck
 from rostra.local.checks.outcome import Outcome, Runner, critical
 from rostra.local.schedule import Schedule
-from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader, Reading
+from rostra.views.streams.activity import IS_BACKGROUND
 
 log = logging.getLogger("rostra.local")
 

@@ -24,7 +24,7 @@ from rostra.local.core import LocalState
 from rostra.local.credentials import OwnTokens
 from rostra.local.driver import LocalDriver
 from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2
-from rostra.views.callers import Callers
+from rostra.views.access.callers import Callers
 
 
 class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):

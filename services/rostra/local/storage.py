@@ -24,7 +24,7 @@ from typing import Final
 import lmdb
 from google.protobuf.message import DecodeError
 
-from rostra.common.durable import changing_folder, make_folder
+from rostra.common.files.durable import changing_folder, make_folder
 from rostra.common.lmdb_check import DAMAGE, check_table
 from rostra.common.model.catalog import Check, Service
 from rostra.common.model.proto import check_from_proto, check_to_proto, service_from_proto, service_to_proto

@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.late_writes import Schedule, at_once
+from rostra.common.files.late_writes import Schedule, at_once
 from rostra.common.model.catalog import HealthStatus
 
 log = logging.getLogger("rostra.local")

@@ -9,7 +9,7 @@ from typing import Final
 from rostra.common.model.changes import Command
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import PermissionDenied, RostraError
-from rostra.views.callers import Callers
+from rostra.views.access.callers import Callers
 from rostra.views.reader import Writer
 
 MAX_WATCHED: Final = 64

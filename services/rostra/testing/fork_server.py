@@ -62,7 +62,7 @@ def import_agent(more: Callable[[], object] = lambda: None) -> None:
     import_module("rostra.agent.compose.composition").load_early(["gateway"])
     for codec in ("ascii", "idna"):
         "a".encode(codec)
-    import_module("rostra.agent.config").load(["-dev"], {})
+    import_module("rostra.config").load(["-dev"], {})
     more()
     gc.collect()
     gc.freeze()  # what a collection does not touch stays shared

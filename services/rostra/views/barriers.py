@@ -18,9 +18,9 @@ from typing import Generic, TypeVar
 
 import msgspec
 
+from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.messages import BarrierRequest
-from rostra.common.rpc.back_off import BackOff
 from rostra.errors import NoLeader
 
 T = TypeVar("T")

@@ -39,6 +39,8 @@ from rostra.common.access.caller import unrestricted
 from rostra.common.access.levels import Resource
 from rostra.common.access.modes import AccessMode
 from rostra.common.hints import HintReader
+from rostra.common.loop.timeouts import timeout_in_steps
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.identity import Identity
@@ -49,28 +51,26 @@ from rostra.common.role_clients.catalog_stream import CatalogStreamClient, prepa
 from rostra.common.role_clients.messages import IDLE_REPORT_S
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.timeouts import timeout_in_steps
-from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.telemetry.refusals import Refusals
 from rostra.common.tracing.steps import NO_STEP, STEP
 from rostra.errors import Busy, NoLeader, NotReady, PermissionDenied, RostraError, ViewLate, ViewLoading
-from rostra.views.agreement import Agreement
+from rostra.views.access.agreement import Agreement
+from rostra.views.access.callers import Callers, DownPolicy
 from rostra.views.barriers import Barrier
-from rostra.views.callers import Callers, DownPolicy
-from rostra.views.connection import Connection
-from rostra.views.home import Home
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.home import Home
+from rostra.views.failover.upstreams import Upstream, Upstreams
 from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
-from rostra.views.node_names import NodeNames
-from rostra.views.questions import LATE_S, Question, Questions
 from rostra.views.reader import CatalogWriter, NearTopics, Reading, Tell
+from rostra.views.reads.node_names import NodeNames
+from rostra.views.reads.questions import LATE_S, Question, Questions
+from rostra.views.reads.topic_resolver import Found, TopicResolver
+from rostra.views.reads.waiting_readers import WaitingReaders
+from rostra.views.streams.watch_driver import WatchDriver
+from rostra.views.streams.write_driver import WriteDriver
 from rostra.views.subscriptions.subscription import Pins, TopicSubscription
-from rostra.views.topic_resolver import Found, TopicResolver
-from rostra.views.upstreams import Upstream, Upstreams
 from rostra.views.view import View
-from rostra.views.waiting_readers import WaitingReaders
-from rostra.views.watch_driver import WatchDriver
-from rostra.views.write_driver import WriteDriver
 
 FIRST_SNAPSHOT_S: Final = 1.0
 """How long a stale read waits for a topic that the hub has never had."""

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from rostra.common.access.link_use import require_link_use
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.access import TokenGrants
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
@@ -19,12 +20,11 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.topics import Topic
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.rpc.caller import TOKEN
-from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.errors import NoPath, PermissionDenied, UnknownToken
-from rostra.views.callers import EVERYBODY, Callers, DownPolicy, Rights, Tokens, TokenUnchecked
+from rostra.views.access.callers import EVERYBODY, Callers, DownPolicy, Rights, Tokens, TokenUnchecked
+from rostra.views.failover.upstreams import Upstreams
 from rostra.views.hub import Hub
 from rostra.views.reader import Reading
-from rostra.views.upstreams import Upstreams
 
 log = logging.getLogger("rostra.views")
 

@@ -7,7 +7,7 @@ from typing import Final
 from prometheus_client import Counter, Gauge
 
 from rostra.common.hints import SAVED_READS
-from rostra.common.rpc.rates import exceeded
+from rostra.common.listener.rates import exceeded
 from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 from rostra.errors import Busy, Timeout, Unavailable
 

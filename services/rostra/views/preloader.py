@@ -14,9 +14,9 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.common.part import Part
 from rostra.errors import Busy, RostraError
-from rostra.views.activity import IS_BACKGROUND
-from rostra.views.callers import Rights
+from rostra.views.access.callers import Rights
 from rostra.views.hub import Hub
+from rostra.views.streams.activity import IS_BACKGROUND
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.view import View
 

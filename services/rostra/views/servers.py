@@ -12,9 +12,9 @@ import random
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, TypeVar
 
+from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.calls import Attempt, Repeat, ServerChoice
-from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.batches.calling import Batches
 from rostra.errors import (
     FORGOTTEN,
@@ -29,12 +29,12 @@ from rostra.errors import (
     Unavailable,
     UnknownOutcome,
 )
-from rostra.views.connection import Connection
-from rostra.views.failover import Reason
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Reason
+from rostra.views.failover.upstreams import Upstream, Upstreams
 from rostra.views.hub import CATCH_UP_S, Hub
 from rostra.views.metrics import count_request
-from rostra.views.upstreams import Upstream, Upstreams
-from rostra.views.writes import NOT_DONE
+from rostra.views.streams.writes import NOT_DONE
 
 MAY_BE_DONE: Final = "the request was sent, but no result arrived in time; it may or may not have been applied"
 

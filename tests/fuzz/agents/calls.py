@@ -14,8 +14,8 @@ from google.protobuf import message_factory
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 
 import rostra.v1
+from rostra.common.listener.who_may_call import SERVICES_OF, Listener, offered
 from rostra.common.rpc.fields import is_repeated
-from rostra.common.rpc.who_may_call import SERVICES_OF, Listener, offered
 from rostra.v1 import catalog_pb2, command_pb2, common_pb2
 
 from ...unit.gossip.hostile import mutate

@@ -8,10 +8,10 @@ from urllib.parse import unquote_plus
 
 import pytest
 
-from rostra.agent.config import review
-from rostra.agent.config.addresses.interfaces import functions_of
-from rostra.agent.config.addresses.machine import Machine, this_machine
-from rostra.agent.config.addresses.templates import fill_in
+from rostra.config import review
+from rostra.config.addresses.interfaces import functions_of
+from rostra.config.addresses.machine import Machine, this_machine
+from rostra.config.addresses.templates import fill_in
 from tests.interop.addresses.differences import DIFFERENCES, EITHER, FAILS
 from tests.interop.addresses.hosts import HOSTS, build
 from tests.interop.stack.isolation import in_namespaces

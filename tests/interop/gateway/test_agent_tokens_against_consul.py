@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from rostra.agent.config import load
-from rostra.agent.config.settings import Acl
 from rostra.agent.tokens import FILE, AgentTokens
+from rostra.config import load
+from rostra.config.settings import Acl
 from tests.support.consul import knows_token, running_consul
 from tests.unit.gateway.guarded import guarded_gateway
 

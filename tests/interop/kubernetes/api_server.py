@@ -17,7 +17,7 @@ import pytest
 import yaml
 
 from rostra.agent.tls.authority import make_authority, make_certificate
-from rostra.common.client_tls import client_context
+from rostra.common.net.client_tls import client_context
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
 

@@ -15,11 +15,11 @@ from typing import Any
 import pytest
 import yaml
 
-from rostra.agent.config import load
-from rostra.agent.config.load import Loaded
-from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.common.kubernetes.stateful_set import is_scaled_away
+from rostra.config import load
+from rostra.config.load import Loaded
+from rostra.config.values import ALL_ROLES
 from rostra.version import VERSION
 from tests.interop.kubernetes.api_server import ADMIN, READER, ApiServer
 from tests.interop.kubernetes.chart import CHART, NAMESPACE, REPLICAS, SERVERS, Objects, helm, objects_in, pods_in, rendered, started

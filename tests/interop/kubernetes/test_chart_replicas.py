@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.cli.programs import LOCAL_AGENT, recipe_of
+from rostra.cli.acl.programs import LOCAL_AGENT, recipe_of
 from rostra.client.settings import Agent
 from tests.interop.kubernetes.chart import REPLICAS, pods_in, rendered
 

@@ -19,7 +19,7 @@ from typing import Any, Final, Self
 import httpx
 import yaml
 
-from rostra.cli.programs import PLACEHOLDER, Recipe, recipe_of
+from rostra.cli.acl.programs import PLACEHOLDER, Recipe, recipe_of
 from rostra.client.settings import Agent
 from tests.support.pressure import stretched
 from tests.support.users import as_user

@@ -15,7 +15,7 @@ import grpc
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from rostra.common.rpc.forward import SERVICES
+from rostra.common.listener.forward import SERVICES
 from rostra.v1 import agent_pb2, catalog_pb2, catalog_stream_pb2, event_pb2, gossip_pb2, keys_pb2, registration_pb2, sessions_pb2
 from rostra.v1.agent_pb2_grpc import AgentServiceStub
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub

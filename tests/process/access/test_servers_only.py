@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import pytest
 
-from rostra.common.rpc.who_may_call import Listener, Only, offered
+from rostra.common.listener.who_may_call import Listener, Only, offered
 from rostra.v1 import consensus_pb2, raft_pb2
 from tests.support.ports import Ports
 from tests.support.waiting import eventually

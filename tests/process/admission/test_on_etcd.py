@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.agent.config.values import ALL_ROLES
+from rostra.config.values import ALL_ROLES
 from tests.process.admission.fenced_store import Store
 from tests.process.harness.defaults import SOON_S
 from tests.process.harness.etcd import Etcd, started

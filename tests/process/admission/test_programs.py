@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from rostra.cli.programs import PROGRAMS
+from rostra.cli.acl.programs import PROGRAMS
 from rostra.common.model.runners import RUNNER_SERVICE
 from tests.process.harness.defaults import SOON_S
 from tests.support.waiting import eventually

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from rostra.agent.admission.exchange import Renew, ask
 from rostra.agent.admission.proof import signed
 from rostra.agent.tls.authority import KeyPair, make_certificate, public_part
-from rostra.common.client_tls import client_context
+from rostra.common.net.client_tls import client_context
 from rostra.errors import PermissionDenied
 from rostra.v1 import catalog_pb2, consensus_pb2
 from tests.process.access.grpc_calls import CONSENSUS, REFUSED, Certificate, call

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from rostra.cli.commands.rotate_all import STATE_FILE
-from rostra.cli.rotation import plan
+from rostra.cli.operations.rotation import plan
 from tests.process.admission.secrets import token_in
 from tests.process.admission.split_servers import SecureSplit
 from tests.process.harness.defaults import SOON_S

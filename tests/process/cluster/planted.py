@@ -9,7 +9,7 @@ from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.cli.entry import main as run
 from rostra.dns.driver import Driver as DnsDriver
 from rostra.errors import RostraError
-from rostra.views.watch_driver import WatchDriver
+from rostra.views.streams.watch_driver import WatchDriver
 
 from ..harness.program import Program
 

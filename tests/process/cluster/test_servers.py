@@ -9,7 +9,7 @@ from datetime import datetime
 
 import pytest
 
-from rostra.common.durations import parse_duration
+from rostra.common.text.durations import parse_duration
 from tests.process.harness.fleet import FORMS, Fleet, Node
 from tests.support.waiting import eventually
 

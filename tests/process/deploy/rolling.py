@@ -19,7 +19,7 @@ from pathlib import Path
 
 import httpx
 
-from rostra.views.callers import UNREACHABLE
+from rostra.views.access.callers import UNREACHABLE
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 

@@ -15,9 +15,9 @@ from rostra.agent.admission.exchange import AdmitLink, ask
 from rostra.agent.tls.authority import key_digest, make_key, public_part, read_public_key
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.admission.invitation import read_link_invitation
+from rostra.common.listener.link_rules import LINK_METHODS, ONLY_DISCOVERY
+from rostra.common.listener.who_may_call import ROWS
 from rostra.common.rpc.caller import LINK_KEY, TOKEN_KEY
-from rostra.common.rpc.link_rules import LINK_METHODS, ONLY_DISCOVERY
-from rostra.common.rpc.who_may_call import ROWS
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, console_pb2, queries_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from tests.process.harness.defaults import SOON_S

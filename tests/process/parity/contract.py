@@ -11,7 +11,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor, MethodDescri
 from google.protobuf.message_factory import GetMessageClass
 
 import rostra.v1
-from rostra.common.rpc.who_may_call import Listener, offered
+from rostra.common.listener.who_may_call import Listener, offered
 
 Path = tuple[FieldDescriptor, ...]
 

@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from rostra.agent.config.help import help_text
 from rostra.cli.main import COMMANDS, dispatch
+from rostra.config.help import help_text
 
 from ..harness.deployment import FIVE
 from ..pages.launch import ROOT, play

@@ -6,8 +6,8 @@ from queue import SimpleQueue
 import grpc
 import pytest
 
-from rostra.agent.config.key import Kind
-from rostra.agent.config.keys import SETTINGS
+from rostra.config.key import Kind
+from rostra.config.keys import SETTINGS
 from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
 from rostra.v1.agent_pb2 import ReloadRequest
 from rostra.v1.agent_pb2_grpc import AgentServiceStub

@@ -12,9 +12,9 @@ from dataclasses import replace
 import grpc
 import pytest
 
-from rostra.agent.config import load
 from rostra.agent.layout.node_record import has_services
 from rostra.common.model.identity import Identity
+from rostra.config import load
 from rostra.version import VERSION
 from tests.support.builders import context_for
 from tests.support.waiting import eventually

@@ -19,7 +19,7 @@ from dataclasses import asdict, dataclass, field
 import uvloop
 
 from rostra.cli.main import main
-from rostra.common.rpc import time_slices
+from rostra.common.loop import time_slices
 
 HOST = "127.0.0.1"
 CALLS_IN_SLICE = 500

@@ -6,8 +6,8 @@ from unittest import mock
 
 from rostra.agent.upstream import members
 from rostra.catalog.streams.newcomers import Newcomers
-from rostra.views import failover
-from rostra.views.failover import Failover
+from rostra.views.failover import core as failover
+from rostra.views.failover.core import Failover
 
 _race, _next_attempt_at = Failover._race, Failover._next_attempt_at
 

@@ -28,10 +28,10 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.identity import Identity
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.errors import RostraError
-from rostra.views.activity import IS_BACKGROUND
-from rostra.views.failover import Reason
+from rostra.views.failover.core import Reason
+from rostra.views.failover.upstreams import Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import Upstream
+from rostra.views.streams.activity import IS_BACKGROUND
 from tests.support import virtual_time
 
 from .cluster import Cluster, now

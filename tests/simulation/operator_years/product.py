@@ -19,23 +19,23 @@ from rostra.agent.admission.newcomer import LateAdmission
 from rostra.agent.compose.colocated import Colocated
 from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.compose.gossip import pool_configs
-from rostra.agent.config import load
-from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.agent.folder import DataFolder
 from rostra.agent.tls.contexts import show
 from rostra.cli.http_api import Api
 from rostra.cli.http_wire import Connection
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.sources import open_backup
-from rostra.common.client_tls import client_context
 from rostra.common.model.access import Token
 from rostra.common.model.identity import Identity
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.sessions import Session
+from rostra.common.net.client_tls import client_context
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.config import load
+from rostra.config.addresses.machine import InterfaceAddress, Machine
 from rostra.v1.agent_pb2_grpc import add_AgentServiceServicer_to_server
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
@@ -57,8 +57,8 @@ def install(patch, site):
     patch.setattr(asyncio, "run", site.run_for_command)
     patch.setattr(Api, "_connect", lambda api, timeout_s: Connection(site.socket_to_gateway()))
     patch.setattr("rostra.agent.tls.material.datetime", VirtualDatetime)
-    patch.setattr("rostra.common.rpc.time_slices.perf_counter", lambda: 0.0)
-    patch.setattr("rostra.common.rpc.time_slices.thread_time", lambda: 0.0)
+    patch.setattr("rostra.common.loop.time_slices.perf_counter", lambda: 0.0)
+    patch.setattr("rostra.common.loop.time_slices.thread_time", lambda: 0.0)
     patch.setattr("rostra.catalog.backup.destinations.LEFT_FREE_BYTES", (0, 0))
     patch.setattr(rostra.agent.compose.admission, "server_context", lambda *arguments, **keywords: None)
     for name, module in tuple(sys.modules.items()):

@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.model.consensus import Configuration, RaftMember, encode_date
 from rostra.common.role_clients.consensus import configuration_to_proto
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.status import detail_from_error
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.errors import Conflict, NoLeader, Unavailable
 from rostra.v1 import consensus_pb2 as pb
 from rostra.v1 import raft_pb2

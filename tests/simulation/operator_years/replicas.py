@@ -7,12 +7,12 @@ from pathlib import Path
 
 from rostra.agent.admission.entry import enter
 from rostra.agent.admission.renewal import Renewal
-from rostra.agent.config import load
-from rostra.agent.config.addresses.machine import InterfaceAddress
-from rostra.agent.config.addresses.machine import Machine as Host
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.gossip import Members
+from rostra.config import load
+from rostra.config.addresses.machine import InterfaceAddress
+from rostra.config.addresses.machine import Machine as Host
 from rostra.errors import Unavailable
 
 from .site import LOOK_S, Machine

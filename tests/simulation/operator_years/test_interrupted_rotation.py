@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.cli.access_objects import AccessObjects
+from rostra.cli.acl.objects import AccessObjects
 from rostra.errors import RostraError, Unavailable
 
 from .site import Site

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.catalog.driver import publisher
+from rostra.catalog.topics import publisher
 from rostra.common.model import history
 
 from .world import TOPICS, World

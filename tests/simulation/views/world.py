@@ -18,11 +18,11 @@ from typing import Any, Final
 
 from rostra.catalog.core.snapshot import Loader, Saver
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.driver import publisher
-from rostra.catalog.driver.publications import Publications
-from rostra.catalog.driver.watched_keys import WatchedKeys
 from rostra.catalog.store.topic_types import topic_entries
 from rostra.catalog.streams.watch_stream import SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchState
+from rostra.catalog.topics import publisher
+from rostra.catalog.topics.publications import Publications
+from rostra.catalog.topics.watched_keys import WatchedKeys
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
@@ -316,7 +316,7 @@ class Read:
 
 
 class Hub:
-    """A process that reads: as ``rostra.views.watch_driver`` puts the cores together, without its clock and its streams."""
+    """A process that reads: as ``rostra.views.streams.watch_driver`` puts the cores together, without its clock and its streams."""
 
     def __init__(self, world: World) -> None:
         self.world = world

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.config import load
 from rostra.agent.control import Control
 from rostra.agent.departure import RemovalRefused, hand_over, leave_raft
 from rostra.agent.node.node import Node
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import Configuration, ConsensusStatus, Leadership, RaftMember
+from rostra.config import load
 from rostra.errors import Conflict, NoLeader, NotReady, RostraError, Timeout, Unavailable
 from rostra.v1.processes_pb2 import NodeProcess
 from tests.support.builders import context_for, own_process

@@ -12,12 +12,12 @@ import pytest
 from google.protobuf.message import Message
 from grpc import aio
 
+from rostra.common.listener.who_may_call import SERVICES_OF, Listener, offered
 from rostra.common.model.events import Event, encode_event
 from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.rpc.who_may_call import SERVICES_OF, Listener, offered
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.explainer import Readers
 from rostra.dns.role import DnsRole

@@ -8,10 +8,10 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from rostra.agent.config.load import load, source_files
 from rostra.agent.file_watch import FileWatch, Stamps, stamps_of
 from rostra.agent.reloading import Reloader
 from rostra.agent.supervision import Manager
+from rostra.config.load import load, source_files
 from tests.support.virtual_time import in_virtual_time
 
 

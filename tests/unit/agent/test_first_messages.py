@@ -8,7 +8,7 @@ import random
 import pytest
 
 from rostra.cli.commands.explain import _about_runs
-from rostra.common.listening import refusal
+from rostra.common.net.listening import refusal
 from rostra.gossip.joining import ONLY_ITSELF, REFUSED, JoinResult, RetryJoin, join_persistently
 from tests.support.virtual_time import in_virtual_time
 

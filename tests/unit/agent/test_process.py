@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 import pytest
 
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process, report_unowned
-from rostra.common.rpc.time_slices import SLICE_S
+from rostra.common.loop.time_slices import SLICE_S
 from rostra.errors import RostraError
 
 

@@ -6,10 +6,10 @@ import socket
 
 import pytest
 
-from rostra.agent.config import load
 from rostra.agent.replica.folder import temporary_folder
 from rostra.agent.replica.servers import ServersOfReplica
 from rostra.common.model.identity import Identity
+from rostra.config import load
 from rostra.errors import ConfigError, NotServed, RostraError
 from tests.support.virtual_time import in_virtual_time
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.compose.etcd import _read_password
-from rostra.agent.config import load
 from rostra.agent.folder import DataFolder
 from rostra.agent.tls.material import read_material, utc_now
 from rostra.client.settings import Settings
+from rostra.config import load
 
 from ..local.checks.conftest import make_certificate
 

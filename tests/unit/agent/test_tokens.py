@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from rostra.agent.config.settings import Acl, AclTokens
 from rostra.agent.tokens import FILE, AgentTokens
+from rostra.config.settings import Acl, AclTokens
 from rostra.errors import BadRequest, NotFound, RostraError
 
 

@@ -14,11 +14,11 @@ import pytest
 import uvloop
 
 from rostra.agent.compose.dns import _build_workers
-from rostra.agent.config import load
-from rostra.agent.config.effective import as_json
 from rostra.agent.folder import DataFolder
 from rostra.agent.workers import PRELOADING, WORKER_VARIABLE, DnsWorkers
 from rostra.common.model.identity import Identity
+from rostra.config import load
+from rostra.config.effective import as_json
 from tests.support.builders import context_for
 from tests.support.waiting import until
 

@@ -17,11 +17,12 @@ from rostra.agent.admission.keys import with_new_authority
 from rostra.catalog.admission.admissions import AdmissionSettings
 from rostra.catalog.admission.secrets import SecretsSettings
 from rostra.catalog.agentless.settings import AgentlessSettings
+from rostra.catalog.audit.audit_file import AuditSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.backup.first_restore import FirstBackup
+from rostra.catalog.federation.datacenters import nowhere
 from rostra.catalog.role import CatalogRole, CatalogSettings
-from rostra.catalog.serving.access_control import AccessSettings
-from rostra.catalog.serving.audit_file import AuditSettings
-from rostra.catalog.serving.datacenters import nowhere
+from rostra.common.listener.doors import Door
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, SetAccess, Token
 from rostra.common.model.admission import Heritage
 from rostra.common.model.identity import Identity
@@ -36,7 +37,6 @@ from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.role_clients.snapshot import SnapshotClient
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server

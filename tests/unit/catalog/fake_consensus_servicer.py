@@ -8,13 +8,13 @@ import zlib
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import command_to_proto
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.status import detail_from_error
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.errors import NoLeader, NotReady, RostraError, Unavailable, UnknownOutcome, Unsupported
 from rostra.v1 import consensus_pb2 as pb
 from rostra.v1 import raft_pb2

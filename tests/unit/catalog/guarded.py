@@ -6,7 +6,7 @@ import itertools
 import os
 from pathlib import Path
 
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.access import read_rules
 from rostra.common.model.access import MANAGEMENT_POLICY, AuthMethod, BindingRule, Link, Policy, Role, SetAccess, Token
 from rostra.common.model.catalog import Check, CoordinateUpdate, Node, Registration, Service

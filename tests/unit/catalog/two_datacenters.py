@@ -11,7 +11,7 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from rostra.catalog.serving.access_control import AccessSettings, ReplicaSettings
+from rostra.catalog.authorization.access_control import AccessSettings, ReplicaSettings
 from rostra.common.access.rules import read_rules
 from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, Link, RemoveAccess, SetAccess, Token
 from rostra.common.model.members import Member, MemberStatus

@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from rostra.agent.config import Settings, load
-from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
-from rostra.agent.config.load import source_files
-from rostra.agent.config.values import ALL_ROLES
 from rostra.cli.image import configuration, data_directory, mounts
 from rostra.cli.image.entry import full_command, starts_server
+from rostra.config import Settings, load
+from rostra.config.addresses.machine import InterfaceAddress, Machine
+from rostra.config.load import source_files
+from rostra.config.values import ALL_ROLES
 from rostra.errors import ConfigError, RostraError
 
 ACL = '{"acl": {"enabled": true, "default_policy": "deny"}}'

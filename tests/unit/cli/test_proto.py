@@ -9,7 +9,7 @@ import pytest
 from grpc_tools import protoc
 
 from rostra.cli.main import main
-from rostra.common.rpc.who_may_call import Listener, offered
+from rostra.common.listener.who_may_call import Listener, offered
 
 CONTRACTS = Path(__file__).parents[3] / "proto/rostra/v1"
 

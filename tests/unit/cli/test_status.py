@@ -9,7 +9,7 @@ import pytest
 
 from rostra.agent.folder import DataFolder
 from rostra.cli.commands import status as command
-from rostra.views.callers import UNREACHABLE
+from rostra.views.access.callers import UNREACHABLE
 
 from .conftest import FakeAgent, Rostra
 

@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl
 
 from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS
 from rostra.client.connection import Answer
-from rostra.common.durations import parse_duration
+from rostra.common.text.durations import parse_duration
 from tests.support import virtual_time
 
 Result = TypeVar("Result")

@@ -105,7 +105,7 @@ async def test_an_owner_runs_without_shared_memory(directory, monkeypatch):
         raise PermissionError
 
     monkeypatch.setattr(os, "memfd_create", refuse, raising=False)
-    monkeypatch.setattr("rostra.common.memory_files.IN_MEMORY", str(directory / "missing"))
+    monkeypatch.setattr("rostra.common.files.memory_files.IN_MEMORY", str(directory / "missing"))
     async with owner(directory) as hint:
         before = hint.mark("")
         hint.count_change("")

@@ -14,7 +14,7 @@ import pytest
 
 from rostra.common.kubernetes import api
 from rostra.common.kubernetes.api import Api, Expired
-from rostra.common.proxies import proxy_for
+from rostra.common.net.proxies import proxy_for
 from rostra.errors import Unavailable
 
 EMPTY = b'HTTP/1.1 200 OK\r\n\r\n{"metadata": {"resourceVersion": "1"}, "items": null}'

@@ -5,7 +5,7 @@ import errno
 import socket
 
 from rostra.agent.shared_ports import SharedPorts
-from rostra.common.listening import OWN_PORTS, bind_port, refusal
+from rostra.common.net.listening import OWN_PORTS, bind_port, refusal
 from rostra.common.taken_ports import TakenPorts, taken_in
 from rostra.common.telemetry import troubles
 from tests.support.ports import free_port

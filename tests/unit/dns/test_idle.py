@@ -14,8 +14,8 @@ from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import Transport
 from rostra.dns.role import DnsRole
 from rostra.errors import PermissionDenied
-from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reading
+from rostra.views.streams.activity import IS_BACKGROUND
 from tests.support.virtual_time import in_virtual_time
 
 from .support import Catalog

@@ -8,7 +8,7 @@ import random
 import dns.message
 import pytest
 
-from rostra.common.rpc import time_slices
+from rostra.common.loop import time_slices
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import Transport

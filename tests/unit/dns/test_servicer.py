@@ -12,9 +12,9 @@ import pytest
 from grpc import aio
 
 from rostra.common.dns_config import SoaSettings
+from rostra.common.listener.doors import Door
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.dns import DnsClient
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import BadRequest

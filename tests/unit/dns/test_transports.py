@@ -24,9 +24,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
-from rostra.common.listening import Ports
 from rostra.common.model.consistency import Contact
 from rostra.common.model.topics import TopicKind
+from rostra.common.net.listening import Ports
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.driver import bind_both
 from rostra.dns.role import DnsRole

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.rpc.inprocess import InProcessChannel

@@ -13,9 +13,9 @@ from rostra.common.model.changes import Command
 from rostra.common.model.consensus import CommittedEntry
 from rostra.common.model.servers import Datacenter
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.views.connection import Connection
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.servers import Servers
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.unit.catalog.conftest import World as Catalog
 from tests.unit.catalog.conftest import stop
 from tests.unit.catalog.fake_consensus_servicer import IDENTITY

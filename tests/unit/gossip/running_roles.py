@@ -12,11 +12,11 @@ import pytest
 from grpc import aio
 from msgspec import structs
 
+from rostra.common.listener.doors import Door
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberChange, MemberStatus
 from rostra.common.role_clients.gossip import GossipClient, Members, Settled
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.gossip.kept_keys import KeptKeys
 from rostra.gossip.pool import PoolConfig

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from rostra.agent.config import load
-from rostra.agent.config.effective import as_json, as_text
 from rostra.common.programs.look_ups import LookUp, read_look_up
+from rostra.config import load
+from rostra.config.effective import as_json, as_text
 from rostra.errors import ConfigError, Unavailable
 from rostra.gossip.auto_join import finder
 from rostra.gossip.joining import FOUND_JOINS, JoinResult, RetryJoin, join_persistently

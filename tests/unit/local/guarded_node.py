@@ -19,7 +19,7 @@ from rostra.local.event_servicer import EventServicer
 from rostra.local.events import EventLog
 from rostra.local.servicer import AgentServicer
 from rostra.v1.agent_pb2 import StreamLogsResponse
-from tests.unit.views.known_tokens import callers_of
+from tests.unit.views.access.known_tokens import callers_of
 
 from .running_driver import living, ttl
 

@@ -7,7 +7,7 @@ import random
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
-from rostra.catalog.serving.command_rights import check_command
+from rostra.catalog.authorization.command_rights import check_command
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration, Service
 from rostra.common.model.changes import CommandGroup

@@ -9,7 +9,7 @@ from rostra.common.telemetry import troubles
 from rostra.errors import Unavailable
 from rostra.local.core import LocalState
 from rostra.local.tokens.gone import GoneTokens
-from tests.unit.views.known_tokens import callers_of
+from tests.unit.views.access.known_tokens import callers_of
 
 EVERY_SERVICE = 'service_prefix "" { policy = "write" }'
 

@@ -9,8 +9,8 @@ from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.errors import NoLeader, PermissionDenied
 from rostra.local.servicer import AgentServicer
 from rostra.v1 import agent_pb2
-from rostra.views.callers import DownPolicy, TokenUnchecked
-from tests.unit.views.known_tokens import callers_of
+from rostra.views.access.callers import DownPolicy, TokenUnchecked
+from tests.unit.views.access.known_tokens import callers_of
 
 from .guarded_node import RULES, Agent
 from .running_driver import living

@@ -9,8 +9,8 @@ from rostra.common.model.changes import Command
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import PermissionDenied
 from rostra.local.watched_writer import WatchedWriter
-from rostra.views.callers import MAX_TOKENS
-from tests.unit.views.known_tokens import callers_of
+from rostra.views.access.callers import MAX_TOKENS
+from tests.unit.views.access.known_tokens import callers_of
 
 RULES = {"web": 'service "web" { policy = "read" }'}
 

@@ -11,11 +11,11 @@ import pytest
 
 from rostra.common.model.topics import NODES, SERVICES, Topic
 from rostra.errors import RostraError
-from rostra.views.activity import IS_BACKGROUND
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.reader import CatalogWriter
-from rostra.views.upstreams import FixedUpstreams, Upstream
+from rostra.views.streams.activity import IS_BACKGROUND
 from rostra.views.view import View
 from tests.support.waiting import until
 

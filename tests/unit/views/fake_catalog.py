@@ -33,7 +33,7 @@ from rostra.errors import BadRequest, NoLeader, NotReady, RostraError, Unavailab
 from rostra.v1 import catalog_stream_pb2 as pb
 from rostra.v1 import common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceServicer, add_CatalogStreamServiceServicer_to_server
-from rostra.views.upstreams import Upstream
+from rostra.views.failover.upstreams import Upstream
 from tests.support.waiting import until
 
 CONTACT_S = 0.05

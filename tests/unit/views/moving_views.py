@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from rostra.common.model.consistency import Consistency
 from rostra.errors import NoServers, RostraError
-from rostra.views.connection import Connection
-from rostra.views.failover import Reason
-from rostra.views.upstreams import Upstream
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Reason
+from rostra.views.failover.upstreams import Upstream
 from tests.support.waiting import until
 
 

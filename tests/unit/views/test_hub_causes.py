@@ -7,7 +7,7 @@ import pytest
 from rostra.common.model.consistency import Consistency
 from rostra.errors import NoLeader, NotConnected
 from rostra.v1 import catalog_stream_pb2 as pb
-from rostra.views.causes import Causes
+from rostra.views.failover.causes import Causes
 from tests.support.waiting import until
 
 from .conftest import World, only_old

@@ -15,10 +15,10 @@ from rostra.common.model.topics import NODES, SERVICES
 from rostra.common.rpc.status import detail_from_error
 from rostra.errors import NoLeader, NoServers
 from rostra.v1 import catalog_stream_pb2 as pb
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.metrics import MOVES
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.virtual_time import in_virtual_time, skip
 from tests.support.waiting import until
 

@@ -10,7 +10,7 @@ import pytest
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES, Topic
 from rostra.errors import NoLeader, NotReady
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
 from rostra.views.hub import Hub
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until

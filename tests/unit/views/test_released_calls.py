@@ -8,14 +8,14 @@ import weakref
 
 import pytest
 
+from rostra.common.listener.doors import Door
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.channels import TokenChannel, connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.errors import NotReady
 from rostra.v1 import catalog_stream_pb2_grpc
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.ci

@@ -35,9 +35,9 @@ from rostra.errors import (
     Unavailable,
     UnknownOutcome,
 )
-from rostra.views.failover import Reason
+from rostra.views.failover.core import Reason
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.servers import Servers
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.virtual_time import in_virtual_time
 
 from .moving_views import Views

@@ -14,8 +14,8 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import key_topic
 from rostra.common.role_clients.streams import BidiStream
 from rostra.errors import RostraError, Unavailable
+from rostra.views.failover.upstreams import FixedUpstreams
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams
 from tests.support.virtual_time import in_virtual_time, slow_turns
 
 from .conftest import World

@@ -10,9 +10,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from rostra.common.model.topics import NODES
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
+from rostra.views.failover.upstreams import FixedUpstreams
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams
 
 from .conftest import World, subscribed
 from .fake_catalog import IDENTITY, FakeCatalog

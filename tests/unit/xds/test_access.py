@@ -9,7 +9,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, Rights
 from rostra.xds.access import Access
 
 

@@ -12,7 +12,7 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import Entry, Topic, TopicKind
 from rostra.envoy.v3.discovery_pb2 import ClusterLoadAssignment
 from rostra.errors import Busy, NoLeader, PermissionDenied
-from rostra.views.callers import TokenUnchecked
+from rostra.views.access.callers import TokenUnchecked
 from rostra.views.reader import Reading
 from rostra.views.view import View
 from rostra.xds.assignments import MAX_ASSIGNMENTS, Assignments, Key

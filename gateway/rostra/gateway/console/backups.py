@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from rostra.common.backup.schedule import NOT_SEALED, OUTDATED, SEAL_TAG, BackupReport, report_in, saves_only_by_clock, short_key
-from rostra.common.durations import format_duration
 from rostra.common.model.admission import epoch_of
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.secrets import RecoveryMark
+from rostra.common.text.durations import format_duration
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, merged, unanswered
 
 GRACE_S: Final = 60

@@ -11,11 +11,11 @@ from collections import Counter
 from collections.abc import Container, Mapping, Sequence
 from typing import Final
 
-from rostra.common.durations import format_duration
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.common.model.election import Election, Voter
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import DEV_JOIN_TAG, are_on_etcd, server_address
+from rostra.common.text.durations import format_duration
 from rostra.gateway.console.messages import Fields
 
 _IN_GOSSIP: Final[Mapping[str, str]] = {

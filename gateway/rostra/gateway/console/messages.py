@@ -10,8 +10,8 @@ from typing import Any, Final, TypeAlias
 from google.protobuf.descriptor import Descriptor, EnumDescriptor, FieldDescriptor
 from google.protobuf.message import Message
 
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.rpc.fields import is_repeated
-from rostra.common.rpc.time_slices import begin_request, in_slices
 
 Fields: TypeAlias = dict[str, Any]
 Converter: TypeAlias = Callable[[Any], Any]

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.first_use import check_version, first_use
 from rostra.errors import RostraError
 from rostra.gateway import metrics

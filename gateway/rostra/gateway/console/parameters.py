@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from rostra.common.durations import parse_duration
+from rostra.common.text.durations import parse_duration
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.request import Parameters
 from rostra.v1 import console_pb2 as console

@@ -9,12 +9,12 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.catalog import Node
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.topics import NODES
-from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.errors import NoPath
 from rostra.gateway.api.base.remote_datacenters import no_path
 from rostra.gateway.api.base.subject import Context, Subject

@@ -36,7 +36,7 @@ from rostra.gateway.console.troubles import Sight, has_lost_cluster, of_refusal,
 from rostra.gateway.console.verdicts import OwnToken, Verdict
 from rostra.gateway.http.request import Request
 from rostra.v1.common_pb2 import ConnectedReplica
-from rostra.views.callers import EVERYBODY, UNREACHABLE, Callers
+from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
 
 VERDICT_S: Final = 2 * ANSWER_S + 1
 """For one verdict. That of the servers waits for gossip, and then for the leader."""

@@ -22,7 +22,7 @@ from rostra.gateway import metrics
 from rostra.gateway.console.differences import ROW_KEYS, difference, differs
 from rostra.gateway.console.events import COMMENT, Event, json_event
 from rostra.gateway.console.messages import Fields
-from rostra.views.callers import Rights
+from rostra.views.access.callers import Rights
 
 log = logging.getLogger("rostra.gateway.http")
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from rostra.common.listener.who_may_call import ROWS
 from rostra.common.rpc.reasons import METHOD_NOT_FOUND
-from rostra.common.rpc.who_may_call import ROWS
 
 _KEYRING: Final = "/v1/operator/keyring of the HTTP API"
 ALTERNATIVES: Final[Mapping[str, str]] = {

@@ -13,7 +13,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import NotReady, RostraError
-from rostra.views.callers import EVERYBODY
+from rostra.views.access.callers import EVERYBODY
 from rostra.views.hub import Hub
 from rostra.views.reader import Reading
 

@@ -11,12 +11,12 @@ from typing import Any, Final
 
 import grpc
 
+from rostra.common.listener.rates import Operation, Rates
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import Leader, RaftSource
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import POLL_S
 from rostra.common.rpc.hello import check_hello, make_hello
-from rostra.common.rpc.rates import Operation, Rates
 from rostra.errors import BadRequest
 from rostra.v1 import consensus_pb2
 

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import grpc
 
+from rostra.common.listener.who_may_call import XDS_SERVICE
 from rostra.common.rpc.caller import DEFAULT_TOKEN, own_token
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.who_may_call import XDS_SERVICE
 from rostra.common.rpc.wrapping import behaviour_of, until_refused, with_behaviour
 from rostra.errors import RostraError, Unavailable
 from rostra.gateway.api.base.upstreams import OwnTokens

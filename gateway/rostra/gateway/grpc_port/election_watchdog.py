@@ -9,17 +9,17 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
-from rostra.common.durations import parse_duration
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.sessions import ELECTION_TTL
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.text.durations import parse_duration
 from rostra.errors import Unavailable
 from rostra.v1.common_pb2 import RequestHeader
 from rostra.v1.keys_pb2 import GetKeysRequest, GetKeysResponse, WatchKeysRequest
 from rostra.v1.sessions_pb2 import ElectRequest, RenewSessionRequest, RenewSessionResponse
-from rostra.views.failover import Reason
-from rostra.views.home import Home
-from rostra.views.upstreams import Upstream
+from rostra.views.failover.core import Reason
+from rostra.views.failover.home import Home
+from rostra.views.failover.upstreams import Upstream
 
 RENEW_SESSION: Final = "/rostra.v1.SessionService/RenewSession"
 GET_KEYS: Final = "/rostra.v1.KeyValueService/GetKeys"

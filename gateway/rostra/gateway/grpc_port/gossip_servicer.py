@@ -20,7 +20,7 @@ from rostra.common.role_clients.calls import messages_of
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.status import error_from_rpc
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
-from rostra.views.callers import Callers, present_caller
+from rostra.views.access.callers import Callers, present_caller
 
 Request = TypeVar("Request")
 Response = TypeVar("Response")

@@ -15,9 +15,9 @@ from grpc import aio
 
 from rostra.common.role_clients.held import READS
 from rostra.errors import Unavailable
-from rostra.views.connection import Connection
-from rostra.views.failover import Reason
-from rostra.views.home import Home
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Reason
+from rostra.views.failover.home import Home
 
 _RESUMABLE: Final = (*READS, "Watch", "Write", "RegisterProgram")
 """The names of the methods that the gateway or the client can continue at another server begin with one of these."""

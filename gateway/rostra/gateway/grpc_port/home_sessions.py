@@ -17,9 +17,9 @@ from rostra.common.model.sessions import election_session
 from rostra.gateway.grpc_port.election_watchdog import ElectionWatchdog
 from rostra.gateway.grpc_port.home_channel import follow
 from rostra.v1.sessions_pb2 import CreateSessionRequest, ElectRequest, ElectResponse
-from rostra.views.connection import Connection
-from rostra.views.failover import Reason
-from rostra.views.home import Home
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Reason
+from rostra.views.failover.home import Home
 
 CREATE_SESSION: Final = "/rostra.v1.SessionService/CreateSession"
 ELECT: Final = "/rostra.v1.SessionService/Elect"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from rostra.common.rpc.who_may_call import ROWS
+from rostra.common.listener.who_may_call import ROWS
 from rostra.errors import PermissionDenied
 from rostra.v1 import acl_pb2, agent_pb2, catalog_stream_pb2, command_pb2, keys_pb2, sessions_pb2
 

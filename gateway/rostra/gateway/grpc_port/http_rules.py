@@ -12,9 +12,9 @@ import grpc
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.rpc.caller import peer_address
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.time_slices import in_slices
 from rostra.common.rpc.wrapping import behaviour_of, refuse, until_refused, with_behaviour
 from rostra.errors import BadRequest, PermissionDenied, RostraError
 from rostra.gateway.grpc_port.http_counterparts import COUNTERPARTS, UNKNOWN

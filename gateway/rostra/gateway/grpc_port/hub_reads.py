@@ -14,7 +14,7 @@ from rostra.common.rpc.long_calls import MAX_WAIT_S, wait_s
 from rostra.errors import RostraError
 from rostra.gateway.grpc_port.call_reader import CallReader, WaitingCalls
 from rostra.v1 import common_pb2
-from rostra.views.callers import EVERYBODY
+from rostra.views.access.callers import EVERYBODY
 from rostra.views.instances.selected import InstancesRequest, ServiceState, service_topic
 from rostra.views.reader import Reading
 

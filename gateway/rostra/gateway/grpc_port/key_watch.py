@@ -9,12 +9,12 @@ from typing import Final
 from rostra.common.access.caller import Caller, ReportingCaller
 from rostra.common.access.hiding import may_hide_keys
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import rule_name
 from rostra.common.model.topics import key_topic, keys_topic
 from rostra.common.rpc.handlers import Encoded
 from rostra.common.rpc.long_calls import MAX_WAIT_S
-from rostra.common.rpc.time_slices import TimeSlice
 from rostra.gateway.grpc_port.call_reader import CallReader, WaitingCalls
 from rostra.gateway.grpc_port.key_feed import KeyFeed, KeyFeeds, ResumeAtCatalog, encode_entry
 from rostra.v1.keys_pb2 import WatchKeysRequest, WatchKeysResponse, WatchPosition

@@ -11,20 +11,20 @@ import grpc
 from grpc import aio
 from msgspec import Struct
 
-from rostra.common.listening import UNIX, Ports
+from rostra.common.listener.doors import Door, PortLimits
+from rostra.common.listener.forward import forward, readiness
+from rostra.common.listener.gate import guarded
+from rostra.common.listener.rated_methods import with_rates
+from rostra.common.listener.rates import Rates
+from rostra.common.listener.who_may_call import SERVICES_OF, XDS_SERVICE, Listener
 from rostra.common.model.addresses import host_port
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import RaftSource
+from rostra.common.net.listening import UNIX, Ports
 from rostra.common.role_clients.held import HeldChannel
 from rostra.common.rpc.caller import CLIENT, peer_address
-from rostra.common.rpc.doors import Door, PortLimits
-from rostra.common.rpc.forward import forward, readiness
-from rostra.common.rpc.gate import guarded
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness, only_while
-from rostra.common.rpc.rated_methods import with_rates
-from rostra.common.rpc.rates import Rates
-from rostra.common.rpc.who_may_call import SERVICES_OF, XDS_SERVICE, Listener
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.common.taken_ports import TakenPorts
 from rostra.gateway.api.base.upstreams import OwnTokens
@@ -42,8 +42,8 @@ from rostra.gateway.grpc_port.view_reads import DatacenterViews, with_view_reads
 from rostra.gateway.refusal_log import RefusalLog
 from rostra.gateway.settings import GrpcSettings
 from rostra.v1 import gossip_pb2_grpc
+from rostra.views.access.senders import CachedSenders
 from rostra.views.hub import Hub
-from rostra.views.senders import CachedSenders
 from rostra.views.servers import Servers
 
 if TYPE_CHECKING:

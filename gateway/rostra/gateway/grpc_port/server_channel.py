@@ -1,5 +1,5 @@
 """A channel to the server that provides this process's views, whichever that is. Through it, the gRPC port of a client agent forwards the
-services of the catalog (``rostra.common.rpc.forward``).
+services of the catalog (``rostra.common.listener.forward``).
 
 A single call moves to the next server with the views. A stream ends with ``UNAVAILABLE`` if its server is lost, and the program opens it
 again.
@@ -16,17 +16,17 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
+from rostra.common.listener.rated_methods import OPERATIONS
+from rostra.common.listener.rates import Operation
 from rostra.common.role_clients.calls import Repeat
 from rostra.common.rpc.batches.limits import URGENT
 from rostra.common.rpc.long_calls import forwarded_wait_s
-from rostra.common.rpc.rated_methods import OPERATIONS
-from rostra.common.rpc.rates import Operation
 from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc, rpc_from_error
 from rostra.errors import Busy, RostraError, Unavailable, UnknownOutcome
-from rostra.views.connection import Connection
-from rostra.views.failover import Reason
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Reason
 from rostra.views.servers import MAY_BE_DONE, Servers
-from rostra.views.writes import NOT_DONE
+from rostra.views.streams.writes import NOT_DONE
 
 MAX_STREAMS: Final = 500
 MAX_CALLS: Final = 300

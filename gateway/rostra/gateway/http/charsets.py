@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from rostra.common.text_files import encoding_of
+from rostra.common.text.text_files import encoding_of
 
 REPLACEMENT: Final = "\ufffd"
 

@@ -14,11 +14,11 @@ from urllib.parse import parse_qs, unquote_to_bytes, urlencode
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.consistency import Consistency
+from rostra.common.text.durations import parse_duration
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.heads import BAD_ESCAPE
-from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, Rights
 
 MAX_INDEX: Final = 2**64 - 1
 MIN_WAIT_S: Final = 0.001

@@ -12,7 +12,7 @@ from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.common.model.keys import key_bytes, rule_prefix
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.gateway.http.answer import Header
-from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, Rights
 from rostra.views.view import View
 
 NEEDS_TOKEN: Final[Header] = (b"X-Rostra-Needs-Token", b"true")

@@ -11,10 +11,10 @@ from contextlib import aclosing
 from itertools import islice
 from typing import Final
 
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.selections import ListedTopic
 from rostra.common.model.topics import Topic
-from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import NoRoomForView, NotReady, RostraError, ViewLate, ViewLoading
 from rostra.gateway.http.answer import JSON, VARY, Answer, Header, StreamedAnswer, json_answer
 from rostra.gateway.http.compression import GZIP, compressed_stream

@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from rostra.common.rpc.deadlines import Deadlines
-from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.loop.deadlines import Deadlines
+from rostra.common.loop.time_slices import TimeSlice
 from rostra.errors import Busy, RostraError
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads

@@ -17,7 +17,7 @@ from rostra.gateway.reads.key_values import keys_json, list_answer, names_json, 
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import LEVEL, contact_headers
-from rostra.views.callers import Rights
+from rostra.views.access.callers import Rights
 from rostra.views.view import View
 
 LONGEST_NAME: Final = 1024

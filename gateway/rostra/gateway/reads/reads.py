@@ -48,8 +48,8 @@ from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSe
 from rostra.gateway.reads.slices import Slices, is_quick
 from rostra.gateway.reads.view_warmup import READS_PER_VIEW, ViewWarmup
 from rostra.gateway.settings import GatewaySettings
+from rostra.views.access.callers import EVERYBODY, Rights
 from rostra.views.barriers import Barrier
-from rostra.views.callers import EVERYBODY, Rights
 from rostra.views.reader import BarrierReader, Reading
 
 JITTER_FRACTION: Final = 1 / 16

@@ -2,7 +2,7 @@
 
 Slow answers are filters over thousands of records, and long lists that were not rendered before. Such an answer is made from the views as
 they were at its start. It serves only requests that arrived before its start; later requests wait for the next one. Shorter
-answers are rendered in one piece, and wait for their turn if there are many (``rostra.common.rpc.time_slices``).
+answers are rendered in one piece, and wait for their turn if there are many (``rostra.common.loop.time_slices``).
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from rostra.common.rpc.time_slices import begin_request, in_slices, may_begin_request
+from rostra.common.loop.time_slices import begin_request, in_slices, may_begin_request
 from rostra.gateway.reads.lookup import Row
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import versions_of

@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.common.rpc.rates import Rates
+from rostra.common.listener.rates import Rates
 from rostra.common.tracing.steps import is_recording
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, accept
 from rostra.gateway.http.answer import KEEPS, LENGTH, Date, encode_head, with_request_id

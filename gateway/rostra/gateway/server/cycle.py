@@ -29,7 +29,7 @@ from rostra.gateway.server.reply import ClientGone, Reply
 from rostra.gateway.server.request_log import StartedRequest
 from rostra.gateway.server.router import response_key
 from rostra.gateway.server.view_reads import KeyViewRead, ViewRead
-from rostra.views.callers import Rights
+from rostra.views.access.callers import Rights
 
 STREAM_BUFFER_BYTES: Final = 256 * 1024
 """Buffered bytes of a streamed body at which reading from the client pauses."""

@@ -7,11 +7,11 @@ import contextlib
 from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Final, Protocol
 
+from rostra.common.listener.rates import Rates
+from rostra.common.loop.time_slices import TurnLimit
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.small_reads import NearReads
 from rostra.common.role_clients.keys import KeyValueClient
-from rostra.common.rpc.rates import Rates
-from rostra.common.rpc.time_slices import TurnLimit
 from rostra.gateway import metrics
 from rostra.gateway.api.base.route import Table
 from rostra.gateway.http.answer import Date

@@ -17,7 +17,7 @@ from rostra.gateway.api.base.rights import UNCHECKED, On, Right
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.http.request_token import token_in
-from rostra.views.callers import EVERYBODY, Callers, Rights
+from rostra.views.access.callers import EVERYBODY, Callers, Rights
 
 T = TypeVar("T")
 

@@ -16,6 +16,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from msgspec import Struct
 
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import begin_request, may_begin_request
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.key_answers import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.keys import rule_name, rule_prefix
@@ -23,7 +24,6 @@ from rostra.common.model.small_reads import FoundEntries, NearReads
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.caller import acting_for
-from rostra.common.rpc.time_slices import begin_request, may_begin_request
 from rostra.common.tracing.steps import TRACES, is_recording
 from rostra.errors import PermissionDenied, RostraError
 from rostra.gateway.api.kv.key_requests import plain_key
@@ -34,10 +34,10 @@ from rostra.gateway.reads.reads import Reads
 from rostra.gateway.reads.slices import SMALL
 from rostra.gateway.server.router import Head
 from rostra.views import answer as first
-from rostra.views.callers import EVERYBODY, RecoveryRights, Rights
+from rostra.views.access.callers import EVERYBODY, RecoveryRights, Rights
 from rostra.views.metrics import count_request
 from rostra.views.reader import Reading
-from rostra.views.topic_resolver import is_node_id
+from rostra.views.reads.topic_resolver import is_node_id
 
 MAX_KEYS: Final = 1024
 """Keys in one call."""

@@ -14,8 +14,8 @@ from typing import Final, cast
 
 import httptools
 
-from rostra.common.accepting import has_unread_bytes
-from rostra.common.sending import SendProgress
+from rostra.common.net.accepting import has_unread_bytes
+from rostra.common.net.sending import SendProgress
 from rostra.common.tracing.traces import STATE_KEY
 from rostra.errors import RostraError
 from rostra.gateway import metrics

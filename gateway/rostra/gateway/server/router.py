@@ -12,8 +12,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.first_use import made_at_first_use
-from rostra.common.rpc.time_slices import begin_request, take_turn
-from rostra.common.rpc.write_queue import WriteQueue
+from rostra.common.listener.write_queue import WriteQueue
+from rostra.common.loop.time_slices import begin_request, take_turn
 from rostra.errors import Unavailable
 from rostra.gateway.api.base.route import Route, Table, allow
 from rostra.gateway.http.answer import VARY, Answer, Header, HttpError, StreamedAnswer, text_answer
@@ -27,12 +27,12 @@ from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.rules import READING_METHODS, Rules
 from rostra.gateway.server.unserved import unserved_answer
 from rostra.gateway.settings import GatewaySettings
-from rostra.views.callers import Rights
+from rostra.views.access.callers import Rights
 
 KEYS: Final = b"/v1/kv/"
 _BEFORE_KEYS: Final = (KEYS, b"/v1/kv-history/", b"/v1/operator/kv-history/")
 QUEUED: Final = ("/v1/kv/", "/v1/txn", "/v1/catalog/register", "/v1/catalog/deregister", "/v1/session/create", "/v1/session/destroy/")
-"""Writes to these paths use the write queue, like their gRPC counterparts (``rostra.common.rpc.rated_methods``)."""
+"""Writes to these paths use the write queue, like their gRPC counterparts (``rostra.common.listener.rated_methods``)."""
 MAX_PREPARED: Final = MAX_RESULT_SETS
 """A full table of prepared reads is emptied."""
 MAX_PREPARED_BYTES: Final = 2048

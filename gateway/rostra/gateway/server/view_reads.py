@@ -16,8 +16,8 @@ from rostra.gateway.reads.parking import Parked
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.slices import can_park, has_turn, is_quick
 from rostra.gateway.server.reply import Reply
+from rostra.views.access.callers import EVERYBODY, Rights
 from rostra.views.barriers import Barrier
-from rostra.views.callers import EVERYBODY, Rights
 from rostra.views.reader import Reading
 
 

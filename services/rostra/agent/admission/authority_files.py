@@ -9,7 +9,7 @@ from typing import Final
 
 from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.authorities import Authorities, Authority
 from rostra.errors import Unavailable
 

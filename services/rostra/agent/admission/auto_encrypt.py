@@ -18,15 +18,15 @@ from rostra.agent.admission.keys import NodeKeys
 from rostra.agent.admission.outcomes import NOT_RENEWED, RENEWALS, Failures, note_renewal
 from rostra.agent.admission.report_times import ReportTimes
 from rostra.agent.admission.servers import first_answer
-from rostra.agent.config import Settings
 from rostra.agent.tls.authority import first_certificate
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
-from rostra.common.client_tls import client_context
-from rostra.common.disk_threads import on_disk
-from rostra.common.durable import replace_file
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.durable import replace_file
 from rostra.common.model.admission import Issuer
 from rostra.common.model.identity import Identity
+from rostra.common.net.client_tls import client_context
+from rostra.config import Settings
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 
 

@@ -9,11 +9,11 @@ from typing import Final
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.newcomer import TRY_AGAIN_S
 from rostra.agent.admission.reporter import Reporter
-from rostra.agent.config import Settings
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.peer_check import check_peer
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.gossip import GossipClient
+from rostra.config import Settings
 
 log = logging.getLogger("rostra.agent")
 

@@ -24,9 +24,6 @@ from rostra.agent.admission.mending import Mending, is_whole
 from rostra.agent.admission.newcomer import AdmitFor, Newcomer, any_server
 from rostra.agent.admission.one_folder import has_catalogs_folder, only_writer, wait_for_files
 from rostra.agent.admission.proof import signed
-from rostra.agent.config import Loaded, Settings
-from rostra.agent.config.addresses.machine import is_unspecified
-from rostra.agent.config.admission import why_no_cluster_file
 from rostra.agent.folder import DataFolder
 from rostra.agent.tls.authority import certify, fingerprint, public_part, read_public_key
 from rostra.agent.tls.connector import CertificateNames
@@ -34,13 +31,16 @@ from rostra.common.admission.cluster_file import ClusterFile
 from rostra.common.admission.folder import Papers
 from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.admission.node_key import token_of
-from rostra.common.durable import replace_file
-from rostra.common.listening import UNIX
+from rostra.common.files.durable import replace_file
+from rostra.common.files.shared_folder import is_in_consuls
 from rostra.common.model.access_rules import is_identity, is_uuid
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Heritage
 from rostra.common.model.first_index import NO_BACKUP, Saved
-from rostra.common.shared_folder import is_in_consuls
+from rostra.common.net.listening import UNIX
+from rostra.config import Loaded, Settings
+from rostra.config.addresses.machine import is_unspecified
+from rostra.config.admission import why_no_cluster_file
 from rostra.errors import RostraError
 
 if TYPE_CHECKING:

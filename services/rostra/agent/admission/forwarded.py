@@ -9,7 +9,7 @@ from contextlib import suppress
 from rostra.agent.admission.exchange import ShowAuthority, ask
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.cluster_file import ClusterFile
-from rostra.common.client_tls import client_context
+from rostra.common.net.client_tls import client_context
 from rostra.errors import Unavailable
 
 

@@ -14,14 +14,14 @@ from pathlib import Path
 from typing import Final
 
 from rostra.agent.admission.one_folder import has_catalogs_folder
-from rostra.agent.config import Loaded, Settings
 from rostra.agent.tls.authority import fingerprint
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.backup.archive import HEAD_BYTES, ArchiveReader, Meta, description_in, without_spacing
-from rostra.common.durable import changing_folder, make_folder
+from rostra.common.files.durable import changing_folder, make_folder
 from rostra.common.model.admission import Heritage
 from rostra.common.model.first_index import Saved, first_index, recovery_warnings
 from rostra.common.system import sync_file
+from rostra.config import Loaded, Settings
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")

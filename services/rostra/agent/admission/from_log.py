@@ -16,12 +16,12 @@ from rostra.catalog.driver.replay import Replayed, replay
 from rostra.catalog.store.store import fold
 from rostra.common.admission.folder import Papers
 from rostra.common.admission.invitation import Invite
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.access import SetSecrets
 from rostra.common.model.admission import Heritage
 from rostra.common.model.commands import encode_command
 from rostra.common.model.consensus import AttachEvent
 from rostra.common.model.first_index import NO_BACKUP, Saved
-from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.errors import Conflict, RostraError, Unsupported
 
 log = logging.getLogger("rostra.agent")

@@ -14,7 +14,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from rostra.agent.config import Settings
 from rostra.agent.tls.authority import (
     KeyPair,
     bridge,
@@ -29,8 +28,9 @@ from rostra.agent.tls.authority import (
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.durable import make_folder, replace_file
+from rostra.common.files.durable import make_folder, replace_file
 from rostra.common.model.admission import LINK_HOST, MAX_FORMER, NODE_URI, Heritage, short_fingerprint
+from rostra.config import Settings
 from rostra.errors import ConfigError, RostraError
 from rostra.gossip.storage import PoolStorage
 

@@ -18,9 +18,9 @@ from rostra.agent.tls.authority import fingerprint, make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.catalog.links.dialling import at_hosts
 from rostra.common.admission.invitation import LinkInvite
-from rostra.common.client_tls import client_context
 from rostra.common.model.admission import LINK_PREFIX
 from rostra.common.model.links import ClusterLink, is_host
+from rostra.common.net.client_tls import client_context
 from rostra.dns.core.names import KEYWORDS
 from rostra.errors import BadRequest, Conflict, PermissionDenied, Unavailable
 

@@ -23,8 +23,8 @@ from rostra.agent.tls.authority import public_part, read_public_key
 from rostra.agent.tls.channel import RenewableChannel
 from rostra.agent.tls.lifetimes import BACKDATED
 from rostra.catalog.links.dialling import at_hosts
-from rostra.common.client_tls import client_context
 from rostra.common.model.links import MAX_ADDRESSES, ClusterLink, is_address, printable
+from rostra.common.net.client_tls import client_context
 from rostra.common.rpc.channels import connect_to_provider
 from rostra.common.rpc.first_answer import first_answer
 from rostra.common.rpc.targets import host_name

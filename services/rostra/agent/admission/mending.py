@@ -23,13 +23,13 @@ from rostra.agent.admission.keys import LOOK_S, NodeKeys
 from rostra.agent.admission.newcomer import TRY_AGAIN_S, shown_authorities
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
-from rostra.agent.config import Settings
 from rostra.agent.tls.authority import fingerprint, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.folder import Papers
-from rostra.common.client_tls import client_context
-from rostra.common.durable import replace_file
+from rostra.common.files.durable import replace_file
 from rostra.common.model.admission import Heritage
+from rostra.common.net.client_tls import client_context
+from rostra.config import Settings
 from rostra.errors import ConfigError, PermissionDenied, RostraError, Unavailable
 from rostra.gossip.storage import PoolStorage
 

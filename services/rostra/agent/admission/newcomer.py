@@ -18,14 +18,14 @@ from rostra.agent.admission.exchange import Admit, Answer, Renew, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer, own_ports
-from rostra.agent.config import Settings
 from rostra.agent.tls.authority import fingerprint, first_certificate, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.invitation import Invite
 from rostra.common.admission.node_key import token_of
-from rostra.common.client_tls import client_context
 from rostra.common.model.addresses import host_port
+from rostra.common.net.client_tls import client_context
 from rostra.common.part import Part
+from rostra.config import Settings
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 
 log = logging.getLogger("rostra.agent")

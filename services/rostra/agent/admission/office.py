@@ -11,16 +11,16 @@ from prometheus_client import Counter
 from rostra.agent.admission.exchange import DISCONNECTED, STOPPED, Admit, AdmitLink, Answer, Renew, Request, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys, certify_link, certify_member, is_servers_name
 from rostra.agent.admission.proof import is_signed
-from rostra.agent.config.admission import HOST_NAME
 from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.listener.failed_logins import FailureLimit
 from rostra.common.model.access import Membership
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Heritage, issuer_of
 from rostra.common.model.servers import server_address
 from rostra.common.rpc.caller import CLIENT
-from rostra.common.rpc.failed_logins import FailureLimit
+from rostra.config.admission import HOST_NAME
 from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError
 
 if TYPE_CHECKING:

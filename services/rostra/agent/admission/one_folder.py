@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from rostra.agent.admission.outcomes import Failures
-from rostra.agent.config import Settings
-from rostra.agent.config.layouts.node_key import on_tcp
-from rostra.agent.config.roles import SERVER_ROLES, WITHOUT_DOOR
 from rostra.agent.folder import DataFolder
 from rostra.agent.tls.peer_check import check_peer
-from rostra.common.locks import Taken, lock_file
+from rostra.common.files.locks import Taken, lock_file
+from rostra.config import Settings
+from rostra.config.layouts.node_key import on_tcp
+from rostra.config.roles import SERVER_ROLES, WITHOUT_DOOR
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")

@@ -15,9 +15,9 @@ import msgspec
 from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import ANSWER_S, MAX_LINE_BYTES, Answer, Request
-from rostra.common.listening import bind_port
+from rostra.common.net.listening import bind_port
+from rostra.common.net.port_budgets import budget_of
 from rostra.common.part import Part
-from rostra.common.port_budgets import budget_of
 
 log = logging.getLogger("rostra.agent")
 

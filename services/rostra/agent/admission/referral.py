@@ -11,12 +11,12 @@ from typing import Final
 
 from rostra.agent.admission.exchange import Answer, Request, ShowAuthority, ask
 from rostra.agent.admission.port import AdmissionPort
-from rostra.agent.config.addresses.machine import is_unspecified, this_machine
 from rostra.agent.housekeeping import next_round
-from rostra.common.client_tls import client_context
 from rostra.common.model.addresses import host_port, reachable_ip, same_host
 from rostra.common.model.processes import ProcessState
+from rostra.common.net.client_tls import client_context
 from rostra.common.part import Part
+from rostra.config.addresses.machine import is_unspecified, this_machine
 from rostra.errors import AddressTaken, RostraError
 from rostra.v1.processes_pb2 import NodeProcess
 

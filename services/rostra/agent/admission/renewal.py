@@ -17,16 +17,16 @@ from rostra.agent.admission.one_folder import only_writer
 from rostra.agent.admission.replica_reporter import ReplicaReporter
 from rostra.agent.admission.reporter import REFUSED, Reporter
 from rostra.agent.admission.siblings import Siblings
-from rostra.agent.config import Settings
 from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.agent.housekeeping import ROUND_S, next_round
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.part import Part
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.telemetry import troubles
+from rostra.config import Settings
 from rostra.errors import RostraError
 
 if TYPE_CHECKING:

@@ -21,20 +21,20 @@ from rostra.agent.admission.proof import signed
 from rostra.agent.admission.report_times import ReportTimes
 from rostra.agent.admission.servers import NoAnswer, admission_addresses, fastest_answer, first_answer, own_ports
 from rostra.agent.admission.siblings import Siblings
-from rostra.agent.config import Settings
 from rostra.agent.tls.authority import has_same_terms
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.folder import Papers
-from rostra.common.client_tls import client_context
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import BEGUN_ANEW, Heritage, epoch_of, issuer_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import CLUSTER_TAG, EXPECT_TAG, FIRST_START_S
+from rostra.common.net.client_tls import client_context
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.telemetry import troubles
+from rostra.config import Settings
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 
 if TYPE_CHECKING:

@@ -9,10 +9,10 @@ from itertools import chain
 from typing import TypeVar
 
 from rostra.agent.admission.exchange import Referred
-from rostra.agent.config import Settings
-from rostra.agent.config.layouts.node_key import on_tcp
 from rostra.common.model.addresses import host_port
 from rostra.common.programs.look_ups import LookUp
+from rostra.config import Settings
+from rostra.config.layouts.node_key import on_tcp
 from rostra.errors import BadRequest, Unavailable
 from rostra.gossip.auto_join.finder import Finder
 from rostra.gossip.joining import FOUND_JOINS, resolve

@@ -5,8 +5,6 @@ from __future__ import annotations
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
 from rostra.agent.admission.office import Office
 from rostra.agent.admission.referral import CatalogPort
-from rostra.agent.config import Settings
-from rostra.agent.config.network import announced_host, host_for_agents
 from rostra.agent.context import ProcessContext
 from rostra.agent.tls.authority import key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
@@ -15,6 +13,8 @@ from rostra.catalog.admission.admissions import AdmissionSettings
 from rostra.catalog.admission.secrets import SecretsSettings
 from rostra.catalog.role import CatalogRole
 from rostra.common.rpc.targets import host_name
+from rostra.config import Settings
+from rostra.config.network import announced_host, host_for_agents
 
 
 def build_admission_port(process: ProcessContext, catalog: CatalogRole) -> CatalogPort:

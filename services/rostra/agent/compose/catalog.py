@@ -15,23 +15,23 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import asdict
 
 from rostra.agent.compose.first_index import restores_jump
-from rostra.agent.config import Settings
-from rostra.agent.config.settings import Audit
 from rostra.agent.context import ProcessContext, Service
 from rostra.agent.process import Role
 from rostra.catalog.agentless.settings import AgentlessSettings
+from rostra.catalog.audit.audit_file import AuditSettings
+from rostra.catalog.authorization.access_control import AccessSettings, ReplicaSettings
 from rostra.catalog.backup.first_restore import FirstBackup
+from rostra.catalog.federation.datacenter_health import DatacenterMonitor
 from rostra.catalog.role import BackupSettings, CatalogRole, CatalogSettings
-from rostra.catalog.serving.access_control import AccessSettings, ReplicaSettings
-from rostra.catalog.serving.audit_file import AuditSettings
-from rostra.catalog.serving.datacenter_health import DatacenterMonitor
 from rostra.common.access.rules import read_rules
-from rostra.common.listening import UNIX
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.keys import SMALL_VALUE_BYTES
+from rostra.common.net.listening import UNIX
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
+from rostra.config import Settings
+from rostra.config.settings import Audit
 
 if TYPE_CHECKING:
     from rostra.agent.compose.consensus import Consensus

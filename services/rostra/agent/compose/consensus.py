@@ -11,15 +11,15 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from rostra.agent.compose.first_index import first_index_of, first_index_without_jumps
-from rostra.agent.config.network import announced_host
 from rostra.agent.context import ProcessContext, Service
 from rostra.agent.process import Role
+from rostra.common.listener.refused_peers import RefusedPeers
 from rostra.common.model.addresses import host_port
 from rostra.common.model.commands import check_proposal
 from rostra.common.model.consensus import NearLog
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.refused_peers import RefusedPeers
+from rostra.config.network import announced_host
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
 from rostra.v1.raft_pb2_grpc import add_RaftServiceServicer_to_server
 

@@ -13,15 +13,15 @@ import os
 from msgspec.structs import asdict, replace
 
 from rostra.agent.compose.views import Views
-from rostra.agent.config.effective import described
 from rostra.agent.context import ProcessContext, Service, socket_ownership
 from rostra.agent.tls.contexts import server_context
 from rostra.agent.upstream.datacenters import LimitedDatacenters
 from rostra.agent.workers import PRELOADING, WORKER_VARIABLE, DnsWorkers
-from rostra.common.listening import UNIX
+from rostra.common.net.listening import UNIX
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.handlers import Handlers
+from rostra.config.effective import described
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.distances import NodeDistances
 from rostra.dns.explainer import Readers
@@ -30,9 +30,9 @@ from rostra.dns.query_runner import QueryRunner
 from rostra.dns.role import DnsRole
 from rostra.errors import ConfigError
 from rostra.v1.dns_pb2_grpc import add_DnsServiceServicer_to_server
-from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, Rights
+from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.hub import Hub
-from rostra.views.limited_reader import LimitedReader
 from rostra.views.preloader import Preloader
 
 

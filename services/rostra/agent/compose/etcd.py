@@ -15,17 +15,17 @@ import grpc
 from grpc import aio
 
 from rostra.agent.compose.first_index import first_index_of
-from rostra.agent.config.network import announced_host
-from rostra.agent.config.settings import Etcd, Settings
 from rostra.agent.context import ProcessContext
 from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.material import etcd_lifetimes, utc_now
-from rostra.common.durable import sync_folder
+from rostra.common.files.durable import sync_folder
 from rostra.common.model.addresses import host_port
 from rostra.common.model.commands import check_proposal
 from rostra.common.model.first_index import NO_BACKUP, Saved
 from rostra.common.role_clients.gossip import GossipClient
-from rostra.common.text_files import decode
+from rostra.common.text.text_files import decode
+from rostra.config.network import announced_host
+from rostra.config.settings import Etcd, Settings
 from rostra.consensus.etcd.access import connect_member
 from rostra.consensus.etcd.keys import Keys
 from rostra.consensus.etcd.login import Login

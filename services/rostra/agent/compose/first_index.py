@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import time
 
-from rostra.agent.config.settings import Settings
 from rostra.common.model.first_index import NO_BACKUP, Saved, first_index, index_of_clock
+from rostra.config.settings import Settings
 
 
 def first_index_of(settings: Settings, backup: Saved = NO_BACKUP) -> int:

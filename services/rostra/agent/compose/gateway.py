@@ -47,7 +47,7 @@ from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.role import GatewayRole
 from rostra.v1 import agent_pb2, agent_pb2_grpc, processes_pb2_grpc
-from rostra.views.callers import present_caller
+from rostra.views.access.callers import present_caller
 from rostra.views.servers import Servers
 
 if TYPE_CHECKING:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from rostra.agent.config import Settings
 from rostra.agent.context import socket_ownership
 from rostra.common.model.identity import Identity
 from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.rpc.hold_time import call_limit_s
+from rostra.config import Settings
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings, GrpcSettings, Limits
 
 TRANSLATES: Final = "X-Consul-Translate-Addresses"

@@ -14,17 +14,17 @@ from pathlib import Path
 
 from msgspec.structs import asdict, replace
 
-from rostra.agent.config import Settings
-from rostra.agent.config.network import host_for_agents
-from rostra.agent.config.settings import GossipTiming
 from rostra.agent.context import ProcessContext, Service
 from rostra.common.access.modes import NODE_TAG
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.durations import format_duration
 from rostra.common.model.admission import ADMISSION_TAG
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import BOOTSTRAP_TAG, CLIENT_ROLE, DEV_JOIN_TAG, ENGINE_TAG, ETCD, EXPECT_TAG, ROLE_TAG, SERVER_ROLE
 from rostra.common.rpc.handlers import Handlers
+from rostra.common.text.durations import format_duration
+from rostra.config import Settings
+from rostra.config.network import host_for_agents
+from rostra.config.settings import GossipTiming
 from rostra.gossip.belonging import Place
 from rostra.gossip.joining import FIRST_RETRY_S, RetryJoin
 from rostra.gossip.pool import PoolConfig

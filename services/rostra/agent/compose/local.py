@@ -19,18 +19,18 @@ from rostra.agent.context import ProcessContext, Service
 from rostra.agent.control import Control
 from rostra.agent.node.sole_roles import wait_while_replaced
 from rostra.agent.tls.contexts import AgentTls
+from rostra.common.files.shared_folder import is_in_consuls
 from rostra.common.model.servers import consul_service
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.shared_folder import is_in_consuls
 from rostra.local.credentials import CredentialRules
 from rostra.local.role import LocalRole, LocalSettings
 from rostra.local.watches.runner import Watches
 from rostra.v1.agent_pb2_grpc import add_AgentServiceServicer_to_server
 from rostra.v1.event_pb2_grpc import add_EventServiceServicer_to_server
-from rostra.views.limited_reader import LimitedReader
+from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.reader import Reader
 
 if TYPE_CHECKING:

@@ -8,10 +8,6 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rostra.agent.config import Settings
-from rostra.agent.config.network import announced_host, host_for_agents
-from rostra.agent.config.roles import CLIENT_ROLES
-from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.context import Component, ProcessContext, Service
 from rostra.agent.control import Control
 from rostra.agent.node.link import Link
@@ -27,6 +23,10 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.targets import UNIX
 from rostra.common.telemetry.consul_names import set_prefix
 from rostra.common.telemetry.disk import show_disk
+from rostra.config import Settings
+from rostra.config.network import announced_host, host_for_agents
+from rostra.config.roles import CLIENT_ROLES
+from rostra.config.values import ALL_ROLES
 from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server
 
 if TYPE_CHECKING:

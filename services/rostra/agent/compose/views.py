@@ -22,12 +22,12 @@ from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.queries import QueryClient
 from rostra.errors import RostraError
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
+from rostra.views.failover.upstreams import Upstreams
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.link_hub import LinkHub
 from rostra.views.servers import Servers
-from rostra.views.upstreams import Upstreams
 
 if TYPE_CHECKING:
     from rostra.catalog.role import CatalogRole

@@ -14,14 +14,14 @@ import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.consul import files
 from rostra.agent.consul.take_over import RECEIPT, read_receipt, require_stopped, require_unchanged
 from rostra.agent.folder import DataFolder
 from rostra.agent.tokens import FILE as TOKENS
-from rostra.common.durable import changing_folder, make_folder, replace_file
+from rostra.common.files.durable import changing_folder, make_folder, replace_file
+from rostra.common.files.shared_folder import OWN, is_in_consuls
 from rostra.common.model.catalog import Check, Service
-from rostra.common.shared_folder import OWN, is_in_consuls
+from rostra.config.values import ALL_ROLES
 from rostra.errors import BadRequest
 from rostra.local.records import Registered
 from rostra.local.storage import LocalStore

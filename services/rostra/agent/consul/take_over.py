@@ -20,13 +20,13 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from rostra.agent.config import Settings
 from rostra.agent.consul import files
 from rostra.agent.consul.registrations import Registrations
 from rostra.agent.tokens import FILE as TOKENS
-from rostra.common.durable import changing_folder, make_folder, replace_file
+from rostra.common.files.durable import changing_folder, make_folder, replace_file
 from rostra.common.model.catalog import HealthStatus
 from rostra.common.model.topics import node_check_key, node_service_key
+from rostra.config import Settings
 from rostra.errors import RostraError
 from rostra.gossip.storage import KnownPeers, PoolStorage
 from rostra.local.storage import LocalStore

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from rostra.agent.config.layouts.dev_node import ACL_MARKER
 from rostra.agent.context import ProcessContext
 from rostra.agent.doors.rights import DoorRights
 from rostra.common.access.levels import Level, Resource
-from rostra.common.disk_threads import on_disk
-from rostra.common.rpc.gate import Judges, Standing, guarded
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.listener.gate import Judges, Standing, guarded
+from rostra.common.listener.who_may_call import Listener, Only, Peer, Right, offered
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.who_may_call import Listener, Only, Peer, Right, offered
+from rostra.config.layouts.dev_node import ACL_MARKER
 
 READ_NODES: Final = Right(Resource.NODE, Level.READ)
 MANAGE: Final = Right(Resource.ACL, Level.WRITE)

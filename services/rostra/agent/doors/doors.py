@@ -1,5 +1,5 @@
 """Builds the listeners for other processes and nodes, and decides how each authenticates its callers (docs/design/doors.md).
-``rostra.common.rpc.who_may_call`` lists the methods that each offers."""
+``rostra.common.listener.who_may_call`` lists the methods that each offers."""
 
 from __future__ import annotations
 
@@ -8,28 +8,28 @@ from collections.abc import Callable, Iterator
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
-from rostra.agent.config.addresses.machine import is_local, is_unspecified
-from rostra.agent.config.network import host_for_agents
-from rostra.agent.config.roles import CLIENT_ROLES
-from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.context import ProcessContext, Service
 from rostra.agent.control import Control
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.credentials import door_credentials
+from rostra.common.listener.addressee import Recipient
+from rostra.common.listener.doors import KEEPALIVE_S, Door, PortLimits
+from rostra.common.listener.gate import Judges, Standing, guarded
+from rostra.common.listener.rated_methods import with_rates
+from rostra.common.listener.who_may_call import SERVICES_OF, Listener, Peer
 from rostra.common.model.addresses import host_port
 from rostra.common.model.servers import cluster_tag
-from rostra.common.rpc.addressee import Recipient
 from rostra.common.rpc.batches.serving import with_batches
 from rostra.common.rpc.channels import VANISHED_S
-from rostra.common.rpc.doors import KEEPALIVE_S, Door, PortLimits
-from rostra.common.rpc.gate import Judges, Standing, guarded
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness
 from rostra.common.rpc.hold_time import call_limit_s
-from rostra.common.rpc.rated_methods import with_rates
-from rostra.common.rpc.who_may_call import SERVICES_OF, Listener, Peer
 from rostra.common.taken_ports import TakenPorts
+from rostra.config.addresses.machine import is_local, is_unspecified
+from rostra.config.network import host_for_agents
+from rostra.config.roles import CLIENT_ROLES
+from rostra.config.values import ALL_ROLES
 
 if TYPE_CHECKING:
     from rostra.agent.doors.rights import DoorRights
@@ -95,7 +95,7 @@ def _tcp_doors(
     """Yields the server port, ``-grpc-addr`` and the port of ``-dev``, after the checks that they share."""
     from rostra.agent.doors.rights import DoorRights, ask_catalog
     from rostra.agent.tls.peer_names import PeerNames
-    from rostra.views.senders import CachedSenders, ResolvedSenders
+    from rostra.views.access.senders import CachedSenders, ResolvedSenders
 
     settings, roles, identity = process.settings, process.settings.roles, process.identity
     expected = CertificateNames.of(identity.datacenter, settings.dns.domain)
@@ -160,12 +160,12 @@ def _server_port(
     settings, wiring = process.settings, process.wiring
     handlers, for_tokens = Handlers(), Handlers()
     if not wiring.is_here("catalog") and wiring.addresses("catalog"):
-        from rostra.common.rpc.forward import forward
+        from rostra.common.listener.forward import forward
 
         limit_s = call_limit_s(process.settings.server.rpc_hold_timeout_s)
         handlers.merge(forward(SERVICES_OF["catalog"], wiring.channel("catalog"), limit_s))
     if not wiring.is_here("gossip"):  # replicas read the members here
-        from rostra.common.rpc.forward import forward
+        from rostra.common.listener.forward import forward
 
         handlers.merge(forward(SERVICES_OF["gossip"], wiring.channel("gossip")))
     handlers.merge(wiring.handlers)

@@ -8,11 +8,11 @@ from typing import Any
 
 import grpc
 
+from rostra.common.listener.forward import forward
+from rostra.common.listener.link_rules import LINK_METHODS
 from rostra.common.rpc.caller import LINK, LINK_KEY, LinkMark
 from rostra.common.rpc.channels import TokenChannel
-from rostra.common.rpc.forward import forward
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.link_rules import LINK_METHODS
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
 from rostra.errors import PermissionDenied
 

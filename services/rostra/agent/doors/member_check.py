@@ -16,13 +16,13 @@ from grpc import aio
 from rostra.agent.tls.authority import has_issued, key_digest
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.peer_names import has_name
+from rostra.common.listener.gate import Refusals
+from rostra.common.listener.link_rules import LINK_METHODS, ONLY_DISCOVERY, REVOKED
+from rostra.common.listener.who_may_call import Listener
 from rostra.common.model.admission import LINK_HOST, MAX_CLAIMS, NODE_URI
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.caller import LINK, LinkMark
-from rostra.common.rpc.gate import Refusals
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.link_rules import LINK_METHODS, ONLY_DISCOVERY, REVOKED
-from rostra.common.rpc.who_may_call import Listener
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
 from rostra.errors import NotServed, PermissionDenied, RostraError, Unavailable, Unsupported
 from rostra.v1.catalog_stream_pb2 import CheckMembersRequest, CheckMembersResponse, MemberClaim

@@ -15,8 +15,9 @@ from rostra.agent.context import ProcessContext
 from rostra.common.access.levels import Resource
 from rostra.common.access.modes import AccessMode
 from rostra.common.access.questions import Question
-from rostra.common.disk_threads import on_disk
-from rostra.common.durable import replace_file
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.durable import replace_file
+from rostra.common.listener.who_may_call import Right
 from rostra.common.model.access import Token
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
@@ -27,7 +28,6 @@ from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.common.role_clients.messages import Pace
 from rostra.common.rpc.caller import acting_for
-from rostra.common.rpc.who_may_call import Right
 from rostra.errors import NoServers, PermissionDenied, RostraError, Unsupported
 from rostra.views.servers import ask_in_turn
 

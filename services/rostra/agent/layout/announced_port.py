@@ -10,11 +10,10 @@ from typing import Final
 import grpc
 from grpc import aio
 
-from rostra.agent.config.addresses.machine import is_unspecified
-from rostra.agent.config.network import announced_host
 from rostra.agent.context import ProcessContext
 from rostra.agent.node.node import Node
-from rostra.common.beats import next_beat
+from rostra.common.listener.closed_connections import has_open_connections
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.addresses import host_port, same_host
 from rostra.common.model.lag import Lag
 from rostra.common.model.members import MemberStatus
@@ -22,9 +21,10 @@ from rostra.common.model.processes import ProcessState
 from rostra.common.model.servers import is_server, reads_host_tags, server_address
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
-from rostra.common.rpc.closed_connections import has_open_connections
 from rostra.common.rpc.health import is_only_busy
 from rostra.common.rpc.targets import UNIX
+from rostra.config.addresses.machine import is_unspecified
+from rostra.config.network import announced_host
 from rostra.consensus.service.engine import Engine
 from rostra.consensus.service.stalls import ANNOUNCED_PORT
 from rostra.errors import FOR_CLIENTS, RostraError

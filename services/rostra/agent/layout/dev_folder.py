@@ -14,10 +14,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from rostra.agent.config import Settings
-from rostra.agent.config.layouts.dev_node import ACL_MARKER
 from rostra.agent.folder import DataFolder
-from rostra.common.locks import Taken, lock_file
+from rostra.common.files.locks import Taken, lock_file
+from rostra.config import Settings
+from rostra.config.layouts.dev_node import ACL_MARKER
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")

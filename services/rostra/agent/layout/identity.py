@@ -12,20 +12,20 @@ from typing import TYPE_CHECKING
 import msgspec
 from msgspec.structs import replace
 
-from rostra.agent.config import Loaded
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout import identity_rules as rules
 from rostra.agent.layout.identity_rules import Decision, NodeFacts
 from rostra.agent.layout.identity_search import AGAIN_S, TO_ACCEPT_LOG, IdentitySearch, described
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
-from rostra.common.disk_threads import on_disk
-from rostra.common.durable import replace_file
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.durable import replace_file
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import cluster_tag
 from rostra.common.model.troubles import OWN_DIRECTORY
 from rostra.common.part import Part
 from rostra.common.telemetry import troubles
+from rostra.config import Loaded
 from rostra.errors import RostraError
 
 if TYPE_CHECKING:

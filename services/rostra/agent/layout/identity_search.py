@@ -16,8 +16,6 @@ from urllib.parse import unquote
 import msgspec
 from msgspec.structs import replace
 
-from rostra.agent.config import Loaded, Settings
-from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.layout import identity_rules as rules
 from rostra.agent.layout.identity_rules import Address, Decision, NodeFacts, Relation, Setup, Survey
 from rostra.agent.layout.missing_flags import ANSWER_S, WARN_S, advice_to_reach
@@ -26,14 +24,16 @@ from rostra.agent.node.sole_roles import SOLE_ROLES, SUCCESSOR, require_role
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 from rostra.common.access.modes import enforces
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.listener.addressee import AddressedChannel, describe_node
 from rostra.common.model.identity import Identity
 from rostra.common.model.troubles import FORGET_CLUSTER, OWN_DIRECTORY
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.gossip import GossipClient
-from rostra.common.rpc.addressee import AddressedChannel, describe_node
 from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.targets import UNIX, host_name
+from rostra.config import Loaded, Settings
+from rostra.config.roles import WITHOUT_DOOR
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, Unsupported
 from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.own import OwnProcess
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.part import Part
 from rostra.v1.processes_pb2 import ProcessDisk
 

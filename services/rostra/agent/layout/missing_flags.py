@@ -9,20 +9,20 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from rostra.agent.config import Loaded
-from rostra.agent.config.roles import NEEDS, WANTS
 from rostra.agent.context import ProcessContext
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.node import Node
 from rostra.agent.node.roster import tcp_address
 from rostra.agent.vitals import PATIENCE_S
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.addresses import reachable_ip, same_host
 from rostra.common.model.processes import ProcessState
 from rostra.common.model.servers import FIRST_START_S
 from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.health import is_serving
+from rostra.config import Loaded
+from rostra.config.roles import NEEDS, WANTS
 from rostra.errors import RostraError
 from rostra.v1.processes_pb2 import NodeProcess
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from rostra.agent.node.node import Node
 from rostra.agent.wiring import Wiring
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.lag import Lag
 from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part

@@ -9,13 +9,13 @@ from pathlib import Path
 from rostra.agent.context import ProcessContext
 from rostra.agent.control import Control
 from rostra.agent.node.node import Node
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.role_clients.held import StandIn
 from rostra.common.rpc.handlers import Handlers, refusing_the_rest
 from rostra.common.rpc.inprocess import EncodedChannel, InProcessChannel
 from rostra.local.control_servicer import ControlServicer
 from rostra.v1 import agent_pb2, agent_pb2_grpc, event_pb2, event_pb2_grpc
-from rostra.views.callers import Callers
+from rostra.views.access.callers import Callers
 
 
 def build_stand_in(process: ProcessContext, control: Control, callers: Callers) -> StandIn:

@@ -8,18 +8,18 @@ from collections.abc import Collection
 
 from grpc import aio
 
-from rostra.agent.config import Settings
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout.identity_rules import STALE_NAME_S
 from rostra.agent.layout.missing_flags import ANSWER_S
 from rostra.agent.wiring import Wiring
+from rostra.common.listener.addressee import AddressedChannel, Addressee, describe_node, reached_instead
 from rostra.common.model.identity import Identity
 from rostra.common.model.troubles import OWN_DIRECTORY
 from rostra.common.part import Part
-from rostra.common.rpc.addressee import AddressedChannel, Addressee, describe_node, reached_instead
 from rostra.common.rpc.health import is_serving
 from rostra.common.rpc.targets import UNIX, host_name
 from rostra.common.telemetry import troubles
+from rostra.config import Settings
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")

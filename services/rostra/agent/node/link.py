@@ -14,12 +14,12 @@ from grpc import aio
 from rostra.agent.housekeeping import ROUND_S
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import SILENT_LOOKS
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
+from rostra.common.loop.stream_tasks import StreamTasks, write_all
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
 from rostra.common.rpc.status import error_from_rpc, readable
-from rostra.common.rpc.stream_tasks import StreamTasks, write_all
-from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.errors import Conflict, PermissionDenied, RostraError, Timeout, Unsupported
 from rostra.v1.processes_pb2 import NodeProcess, ProcessOrder, ReportRequest, ReportResponse
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub

@@ -19,11 +19,11 @@ from rostra.agent.node.node import Node
 from rostra.agent.node.own import lacks_vote
 from rostra.agent.node.roster import troubles_of
 from rostra.agent.process import Role
-from rostra.common.accepting import Listener, as_streams
-from rostra.common.listening import bind_port, refusal
+from rostra.common.loop.time_slices import take_turn
 from rostra.common.model.processes import ProcessState
-from rostra.common.rpc.time_slices import take_turn
-from rostra.common.sending import SendProgress
+from rostra.common.net.accepting import Listener, as_streams
+from rostra.common.net.listening import bind_port, refusal
+from rostra.common.net.sending import SendProgress
 from rostra.common.taken_ports import taken_in
 from rostra.common.telemetry import troubles
 from rostra.common.telemetry.consul_names import NO_OTHERS, exposition

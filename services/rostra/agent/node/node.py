@@ -18,10 +18,10 @@ from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import ANSWER_S, SHORT_S
 from rostra.agent.node.roster import troubles_of
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.stream_tasks import StreamTasks
+from rostra.common.loop.time_slices import take_turn
 from rostra.common.model.processes import Disk, NodeProcess, ProcessState
 from rostra.common.role_clients.calls import messages_of
-from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.time_slices import take_turn
 from rostra.common.telemetry.consul_names import OtherMetrics
 from rostra.common.telemetry.logs import LEVELS
 from rostra.errors import RostraError

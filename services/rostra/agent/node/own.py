@@ -9,19 +9,19 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Final
 
-from rostra.agent.config import Settings
-from rostra.agent.config.addresses.machine import is_unspecified, this_machine
 from rostra.agent.node.metrics import own_metrics
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, listed_roles
 from rostra.agent.process import Role
 from rostra.common.hints import Publishers
-from rostra.common.listening import UNIX
+from rostra.common.loop.time_slices import take_turn
 from rostra.common.model.addresses import host_port
 from rostra.common.model.dns_lookups import DnsLookups
 from rostra.common.model.processes import ProcessState
-from rostra.common.rpc.time_slices import take_turn
+from rostra.common.net.listening import UNIX
 from rostra.common.telemetry import troubles
 from rostra.common.telemetry.logs import LEVELS, tapped
+from rostra.config import Settings
+from rostra.config.addresses.machine import is_unspecified, this_machine
 from rostra.errors import BadRequest, RostraError, Unsupported
 from rostra.v1.agent_pb2 import ReloadResponse, StatGroup, StreamLogsRequest, StreamLogsResponse
 from rostra.v1.processes_pb2 import DnsOutcome, NodeProcess, OrderOutcome, ProcessDisk, ProcessOrder

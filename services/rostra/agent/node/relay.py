@@ -22,8 +22,6 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from grpc import aio
 
-from rostra.agent.config.roles import CLIENT_ROLES, SERVER_ROLES, WITHOUT_DOOR
-from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.departure import HANDOVER_S
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
@@ -31,9 +29,11 @@ from rostra.agent.node.isolation import Isolation
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import FIRST_REPORT_LOOKS, MAX_DESCRIPTION_BYTES, ROLES, UNCHECKED_LOOKS, Roster, troubles_of
 from rostra.agent.node.sole_roles import RECONNECT_S, SOLE_ROLES, SUCCESSOR
-from rostra.common.beats import next_beat
-from rostra.common.disk_threads import on_disk
-from rostra.common.durable import replace_file
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.durable import replace_file
+from rostra.common.loop.beats import next_beat
+from rostra.common.loop.stream_tasks import StreamTasks
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.access_rules import is_uuid
 from rostra.common.model.identity import Identity
 from rostra.common.model.processes import (
@@ -51,10 +51,10 @@ from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.gossip import LAN, WAN, GossipClient
 from rostra.common.rpc.health import is_serving
-from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.system import boot_id
 from rostra.common.telemetry import troubles
+from rostra.config.roles import CLIENT_ROLES, SERVER_ROLES, WITHOUT_DOOR
+from rostra.config.values import ALL_ROLES
 from rostra.errors import BadRequest, Conflict, RostraError
 from rostra.v1 import processes_pb2_grpc
 from rostra.v1.agent_pb2 import SetTokenRequest

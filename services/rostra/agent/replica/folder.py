@@ -9,8 +9,8 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from rostra.agent.config.replica import FOLDER_PREFIX
-from rostra.common.durable import make_folder
+from rostra.common.files.durable import make_folder
+from rostra.config.replica import FOLDER_PREFIX
 from rostra.errors import RostraError
 
 

@@ -12,10 +12,10 @@ from rostra.common.rpc.caller import acting_for
 from rostra.errors import PermissionDenied, Unavailable, Unsupported
 from rostra.v1 import gossip_pb2
 from rostra.v1.gossip_pb2_grpc import GossipServiceStub
-from rostra.views.connection import Connection
-from rostra.views.failover import Reason
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Reason
+from rostra.views.failover.upstreams import Upstreams
 from rostra.views.servers import Servers
-from rostra.views.upstreams import Upstreams
 
 if TYPE_CHECKING:
     from rostra.v1.gossip_pb2_grpc import GossipServiceAsyncStub

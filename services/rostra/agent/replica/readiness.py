@@ -14,8 +14,8 @@ from rostra.agent.replica.servers import ServersOfReplica
 from rostra.common.model.admission import AWAITS_RESTORE
 from rostra.common.part import Part
 from rostra.errors import RostraError, Unavailable
-from rostra.views.connection import Connection
-from rostra.views.failover import Reason
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Reason
 from rostra.views.hub import Hub
 
 log = logging.getLogger("rostra.agent")

@@ -17,7 +17,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.channels import Connector
 from rostra.errors import BadRequest, NoLeader, NoServers, NotServed, PermissionDenied, RostraError, Unsupported
 from rostra.gossip.joining import resolve
-from rostra.views.upstreams import Upstream
+from rostra.views.failover.upstreams import Upstream
 
 log = logging.getLogger("rostra.agent")
 

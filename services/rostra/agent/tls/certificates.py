@@ -7,10 +7,10 @@ import logging
 from collections.abc import Callable, Sequence
 from datetime import datetime
 
-from rostra.agent.config.settings import Tls, TlsSettings
 from rostra.agent.tls.lifetimes import Lifetime, ending
 from rostra.agent.tls.material import FOR_AGENTS, Material, read_material, utc_now
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
+from rostra.config.settings import Tls, TlsSettings
 from rostra.errors import ConfigError
 
 log = logging.getLogger("rostra.agent")

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from rostra.agent.config.cipher_suites import openssl_names
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.material import Material
-from rostra.common.client_tls import accept_old_services, client_context
-from rostra.common.memory_files import memory_file
+from rostra.common.files.memory_files import memory_file
+from rostra.common.net.client_tls import accept_old_services, client_context
+from rostra.config.cipher_suites import openssl_names
 from rostra.errors import ConfigError
 
 MIN_VERSIONS: Final = {

@@ -8,10 +8,10 @@ from typing import Final, cast
 
 import grpc
 
-from rostra.agent.config.cipher_suites import openssl_names
-from rostra.agent.config.settings import Tls
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.material import Material
+from rostra.config.cipher_suites import openssl_names
+from rostra.config.settings import Tls
 
 SUITES_VARIABLE: Final = "GRPC_SSL_CIPHER_SUITES"
 NO_SUITE: Final = "ECDHE-PSK-CHACHA20-POLY1305"

@@ -15,9 +15,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from rostra.agent.config.settings import Etcd, TlsSettings
 from rostra.agent.tls.lifetimes import Lifetime, authority_lifetimes
-from rostra.common.text_files import as_utf8
+from rostra.common.text.text_files import as_utf8
+from rostra.config.settings import Etcd, TlsSettings
 from rostra.errors import ConfigError
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import Final
 
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames
-from rostra.common.rpc.who_may_call import Peer
+from rostra.common.listener.who_may_call import Peer
 
 Properties = Mapping[str, Sequence[bytes]]
 """gRPC's ``auth_context`` of a call. It is empty unless the door has demanded a certificate, and has verified it."""

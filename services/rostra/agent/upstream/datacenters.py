@@ -13,9 +13,9 @@ from rostra.common.model.servers import Datacenter
 from rostra.common.part import Part
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.errors import NoPath, PermissionDenied, RostraError
-from rostra.views.activity import IS_BACKGROUND
+from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.hub import Hub
-from rostra.views.limited_reader import LimitedReader
+from rostra.views.streams.activity import IS_BACKGROUND
 
 if TYPE_CHECKING:
     from rostra.views.link_hub import LinkHub

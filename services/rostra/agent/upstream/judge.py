@@ -14,7 +14,7 @@ from rostra.common.role_clients.calls import REQUEST_ID_BYTES, Repeat
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.rpc.hold_time import call_limit_s
 from rostra.errors import PermissionDenied, Timeout, Unavailable, Unsupported
-from rostra.views.callers import Callers
+from rostra.views.access.callers import Callers
 from rostra.views.servers import Servers
 
 FORCE_LEAVE_S: Final = 2.0

@@ -25,8 +25,8 @@ from rostra.common.part import Part
 from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members, Settled
 from rostra.common.rpc.channels import Connector
 from rostra.errors import NotServed, RostraError
+from rostra.views.failover.upstreams import Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import Upstream
 
 if TYPE_CHECKING:  # a client agent does not import consensus
     from rostra.common.role_clients.consensus import ConsensusClient
@@ -46,7 +46,7 @@ def switch_delay_s(population: int, rng: random.Random) -> float:
 
 
 class ServersByGossip(Part):
-    """The catalogs of a client agent: the live servers in the gossip member list (``rostra.views.upstreams.Upstreams``). Gossip
+    """The catalogs of a client agent: the live servers in the gossip member list (``rostra.views.failover.upstreams.Upstreams``). Gossip
     says in the tag of this node which cluster it belongs to. Servers of another one are left out."""
 
     name = "servers"

@@ -8,14 +8,14 @@ from functools import partial
 from msgspec.structs import replace
 
 from rostra.agent.upstream.members import ServersByGossip
+from rostra.common.listener.addressee import AddressedChannel
 from rostra.common.model.servers import CLUSTER_TAG, cluster_tag, server_address
 from rostra.common.part import Part
-from rostra.common.rpc.addressee import AddressedChannel
 from rostra.common.rpc.channels import Connector
 from rostra.common.telemetry import troubles
 from rostra.errors import NotServed
-from rostra.views.home import Home
-from rostra.views.upstreams import Upstream
+from rostra.views.failover.home import Home
+from rostra.views.failover.upstreams import Upstream
 
 
 class OwnCatalogFirst(Part):

@@ -14,9 +14,9 @@ from typing import Final
 
 from rostra.catalog.acl.expired_tokens import RemovalDate
 from rostra.catalog.acl.first_token import check_closed, check_first_token, has_begun, next_first_token
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, BeginAccess, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC

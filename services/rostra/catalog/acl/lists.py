@@ -8,15 +8,15 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.acl import read_only
-from rostra.catalog.serving.access_reads import shown
+from rostra.catalog.authorization.access_reads import shown
 from rostra.catalog.store.access_tables import AccessTable, AccessTables
 from rostra.common.access.identities import SERVICE
 from rostra.common.filters import compile_filter
 from rostra.common.filters.access import ACCESS
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.access import AccessKind, AccessRecord, BindingRule, Link, Policy, Role, Token
 from rostra.common.model.proto_access import access_record_to_proto
 from rostra.common.rpc.pages import CHUNK, RAISED_BYTES, Page, entries_behind
-from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest
 from rostra.v1 import acl_pb2
 

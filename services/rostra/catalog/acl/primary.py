@@ -10,9 +10,9 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from rostra.catalog.acl.copies import COPIED
+from rostra.catalog.authorization.access_control import ReplicaSettings
 from rostra.catalog.core.request_ids import claimed_id
-from rostra.catalog.serving.access_control import ReplicaSettings
-from rostra.catalog.serving.datacenters import CallKind, Stub, UnaryMethod
+from rostra.catalog.federation.datacenters import CallKind, Stub, UnaryMethod
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of

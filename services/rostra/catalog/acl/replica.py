@@ -23,16 +23,16 @@ from msgspec.structs import replace
 from rostra.catalog import metrics
 from rostra.catalog.acl.copies import COPIED, for_level_2, for_level_4, missing, to_remove, to_write
 from rostra.catalog.acl.copy_age import CopyAge
-from rostra.catalog.serving.access_control import ReplicaSettings
+from rostra.catalog.authorization.access_control import ReplicaSettings
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import access_key, kind_of
+from rostra.common.loop.back_off import BackOff
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.access import AccessCommand, AccessKind, Copied, Replication
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.access_replication import AccessChanges, AccessReplicationClient, changes_from_proto
 from rostra.common.role_clients.streams import milliseconds
-from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.caller import acting_for
-from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.v1 import acl_replication_pb2, common_pb2

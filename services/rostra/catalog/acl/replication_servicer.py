@@ -11,11 +11,12 @@ from grpc import aio
 
 from rostra.catalog.acl.copies import COPIED, for_level_2
 from rostra.catalog.acl.replica import AccessReplica
-from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
+from rostra.catalog.federation.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import AccessKind, Replication, Token
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.proto_access import access_record_to_proto
@@ -23,7 +24,6 @@ from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import PAGE_BYTES
-from rostra.common.rpc.time_slices import in_slices
 from rostra.v1 import acl_pb2, acl_replication_pb2, acl_replication_pb2_grpc
 
 HEARTBEAT_S: Final = 5.0

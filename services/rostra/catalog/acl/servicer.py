@@ -28,12 +28,12 @@ from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.admission.link_policies import refuse_widening
 from rostra.catalog.admission.members import Members
 from rostra.catalog.admission.node_policies import checked_links, widening_warnings
+from rostra.catalog.audit.lines import Change
+from rostra.catalog.authorization.access_control import AccessSettings
+from rostra.catalog.authorization.access_reads import ResolvedToken, expanded, find_record, resolve, shown, without_secrets
 from rostra.catalog.core.request_ids import claimed_id
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.serving.access_control import AccessSettings
-from rostra.catalog.serving.access_reads import ResolvedToken, expanded, find_record, resolve, shown, without_secrets
-from rostra.catalog.serving.audit import Change
-from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from rostra.catalog.store.access_tables import AccessTable, AccessTables, member_name
 from rostra.common.access.identities import render
-from rostra.common.durations import format_go_duration
 from rostra.common.filters import compile_filter
 from rostra.common.filters.logins import LOGIN, LOGIN_BY_TYPE
 from rostra.common.model.access import (
@@ -31,6 +30,7 @@ from rostra.common.model.access import (
     digest,
 )
 from rostra.common.model.access_rules import MAX_TTL_S, MIN_TTL_S, check_lookup, is_uuid, known_variables, method_variables, variables_in
+from rostra.common.text.durations import format_go_duration
 from rostra.errors import BadRequest, NotFound, UnknownToken
 from rostra.hidden import HIDDEN
 

@@ -19,10 +19,10 @@ from msgspec.structs import replace
 from rostra.catalog.admission.edges import check_terms, require_data, require_kind, require_place
 from rostra.catalog.admission.invitations import description, invitation_of_files, replacement
 from rostra.catalog.admission.leases import may_store_record
+from rostra.catalog.audit.lines import Change
 from rostra.catalog.cluster.admitted import BY_AUTHORITY, BY_INVITATION, is_admitted_server, membership_of
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.store import Store, fold

@@ -15,11 +15,11 @@ from rostra.catalog.store.store import Store, fold
 from rostra.common.access.identities import TEMPLATES
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.rules import read_rules
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import ANONYMOUS_TOKEN, BindingRule, Role, Token
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.consensus import RaftMember
 from rostra.common.role_clients.secrets import Holder
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import BadRequest
 
 _REVEALING: Final = {(Resource.ACL, Level.WRITE), (Resource.KEYRING, Level.READ), (Resource.KEYRING, Level.WRITE)}

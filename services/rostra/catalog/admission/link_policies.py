@@ -10,8 +10,8 @@ from rostra.catalog.admission.node_policies import Scope, first_forbidden
 from rostra.catalog.store.access_tables import AccessTables, access_key, link_name, member_name
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.rules import Rule, read_rules
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import AccessRecord, Link, Policy, Token
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import BadRequest
 
 

@@ -13,9 +13,9 @@ from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.admission.edges import Failures, edge_state
 from rostra.catalog.admission.link_policies import LINK_SCOPE, is_pending, link_tokens, visibility_warnings
 from rostra.catalog.admission.node_policies import checked_links
+from rostra.catalog.audit.lines import Change
 from rostra.catalog.cluster.admitted import BY_INVITATION
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.access_tables import AccessTables, link_name

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import asdict
 
+from rostra.catalog.audit.lines import Change
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.serving.audit import Change
-from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer

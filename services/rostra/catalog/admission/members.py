@@ -17,11 +17,11 @@ from rostra.catalog.admission.heartbeats import Heartbeats
 from rostra.catalog.admission.invitations import invitation_of_files
 from rostra.catalog.admission.link_policies import LINK_SCOPE, link_tokens
 from rostra.catalog.admission.node_policies import NODE_SCOPE, checked_links
+from rostra.catalog.authorization.access_reads import shown
 from rostra.catalog.cluster.admitted import fits, is_admitted_server, membership_of
 from rostra.catalog.cluster.autopilot import is_lost
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.serving.access_reads import shown
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import link_name, member_name
 from rostra.catalog.store.store import Store, fold

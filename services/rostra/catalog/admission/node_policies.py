@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 from rostra.catalog.store.access_tables import AccessTables, member_name
 from rostra.common.access.levels import Resource
 from rostra.common.access.rules import Rule, read_rules
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import Link, Policy
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import BadRequest
 
 MAX_POLICIES: Final = 16

@@ -15,6 +15,7 @@ from rostra.catalog.cluster.admitted import is_admitted_server, is_stranger, mem
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import Store, fold
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import AccessKind, RemoveAccess, Token
 from rostra.common.model.authors import LEADER
 from rostra.common.model.catalog import SERF_HEALTH, Deregistration
@@ -22,7 +23,6 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.topics import NODES
 from rostra.common.role_clients.consensus import ConsensusClient
-from rostra.common.rpc.time_slices import in_slices
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError
 

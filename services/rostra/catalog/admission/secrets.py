@@ -18,7 +18,7 @@ from rostra.catalog.admission.patience import Patience
 from rostra.catalog.admission.steps import followers_of, gossip_step, next_step
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.access import SetSecrets
 from rostra.common.model.admission import EPOCH_TAG, Heritage, is_before_reports
 from rostra.common.model.consistency import Consistency

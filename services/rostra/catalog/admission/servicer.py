@@ -16,13 +16,13 @@ from rostra.catalog.admission.holders import access_holders, member_holders
 from rostra.catalog.admission.invitations import replacement
 from rostra.catalog.admission.secrets import LOOK_S, SecretsKeeper
 from rostra.catalog.admission.steps import gossip_step, with_new_key, with_single_step
+from rostra.catalog.audit.lines import Change
 from rostra.catalog.backup.mark import recovery_mark
 from rostra.catalog.cluster.admitted import is_admitted_server
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.restore_trust import is_management
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.serving.audit import Change
-from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer

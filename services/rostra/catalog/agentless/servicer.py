@@ -13,7 +13,7 @@ from grpc import aio
 from rostra.catalog.admission.heartbeats import Heartbeats
 from rostra.catalog.agentless.node_view import NodeView
 from rostra.catalog.agentless.registry import Call, Registry
-from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer

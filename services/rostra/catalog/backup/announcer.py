@@ -8,7 +8,7 @@ from typing import Final
 
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.common.backup.schedule import SEAL_TAG, TAG, BackupReport, short_key
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.servers import CLUSTER_TAG, RESTORED_TAG, cluster_tag
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.errors import RostraError

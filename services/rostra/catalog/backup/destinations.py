@@ -16,7 +16,7 @@ from typing import IO, Final
 
 from rostra.common.backup.places import Bucket, Folder, Stored
 from rostra.common.backup.schedule import bucket_and_prefix
-from rostra.common.durable import changing_folder, make_folder
+from rostra.common.files.durable import changing_folder, make_folder
 from rostra.common.system import sync_file
 
 MB: Final = 1_000_000

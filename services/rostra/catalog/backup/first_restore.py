@@ -18,8 +18,8 @@ from rostra.catalog.backup.jump import Jump
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import ONLY
 from rostra.common.backup.records import RestoreProgress
-from rostra.common.disk_threads import on_disk
-from rostra.common.durable import changing_folder
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.durable import changing_folder
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.errors import BadRequest, RostraError

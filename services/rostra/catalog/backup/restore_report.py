@@ -14,11 +14,11 @@ from rostra.catalog.core.restore_trust import Origin, is_admission, is_managemen
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of, link_name
 from rostra.common.backup.reader import MAX_LISTED
 from rostra.common.backup.records import REVIVABLE, Finding, TokenChange, finding, shown
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import RESERVED, AccessRecord, Policy, Role, Token
 from rostra.common.model.admission import Heritage
 from rostra.common.model.catalog import RestoreTerms
 from rostra.common.model.links import ClusterLink
-from rostra.common.rpc.time_slices import in_slices
 
 log = logging.getLogger("rostra.catalog")
 

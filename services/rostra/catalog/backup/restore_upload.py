@@ -37,14 +37,14 @@ from rostra.common.backup.archive import Meta
 from rostra.common.backup.frames import LENGTH
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import Restored, RestoreProgress, advised_first_index, finding, identify
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.loop.time_slices import TimeSlice, in_slices
 from rostra.common.model.access import AccessRecord, Policy, Token
 from rostra.common.model.admission import Heritage
 from rostra.common.model.catalog import RestorePart, RestoreTerms, Revived
 from rostra.common.model.first_index import LEAP, is_clear_of
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.time_slices import TimeSlice, in_slices
 from rostra.errors import BadRequest, Conflict, Unavailable, UnknownOutcome, Unsupported
 
 log = logging.getLogger("rostra.catalog")

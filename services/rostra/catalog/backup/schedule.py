@@ -33,10 +33,10 @@ from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import OUTDATED, SEALED_ENDING, BackupReport, file_name, prefix_and_time
 from rostra.common.backup.seal import Opener, Sealer
 from rostra.common.backup.sources import AHEAD_S
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.troubles import LOST_CLUSTER
-from rostra.common.rpc.time_slices import TimeSlice
 from rostra.common.telemetry import troubles
 from rostra.errors import NoLeader, NotReady
 

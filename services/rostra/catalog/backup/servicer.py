@@ -12,11 +12,11 @@ from typing import Any, Final
 from grpc import aio
 from msgspec.structs import asdict
 
+from rostra.catalog.audit.lines import Change
 from rostra.catalog.backup.jump import Jump
 from rostra.catalog.backup.sealing import sealing
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.serving.audit import Change
-from rostra.catalog.serving.datacenters import CallKind, stream_in_any_datacenter
+from rostra.catalog.federation.datacenters import CallKind, stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer

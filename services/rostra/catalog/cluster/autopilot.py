@@ -31,7 +31,7 @@ from rostra.catalog.cluster.absences import Absences
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.server_health import Observation, ServerHealth
 from rostra.catalog.driver.leadership import LeadershipWatch
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import (

@@ -12,12 +12,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from rostra.catalog.store.store import Store, fold
-from rostra.common.beats import next_beat
+from rostra.common.loop.back_off import BackOff
+from rostra.common.loop.beats import next_beat
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind
 from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE
 from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members, Settled
-from rostra.common.rpc.back_off import BackOff
-from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.catalog")

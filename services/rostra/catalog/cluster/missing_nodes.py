@@ -18,11 +18,11 @@ from rostra.catalog.cluster.reconcile import as_member, is_critical, is_missing,
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.store.store import fold
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import Node
 from rostra.common.model.members import MAX_MISSING, Member, MemberStatus
 from rostra.common.role_clients.gossip import GossipClient
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.catalog")

@@ -11,12 +11,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.common.durations import format_duration
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import down_roles
 from rostra.common.model.troubles import troubles_in
 from rostra.common.role_clients.consensus import Configuration, RaftMember
+from rostra.common.text.durations import format_duration
 
 UNKNOWN: Final = "none"
 STALLED_S: Final = 3.0

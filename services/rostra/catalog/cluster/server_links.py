@@ -11,8 +11,8 @@ from typing import Final
 from grpc import aio
 
 from rostra.catalog.driver.configurations import Configurations
-from rostra.catalog.serving.datacenters import ConnectElsewhere
-from rostra.common.beats import next_beat
+from rostra.catalog.federation.datacenters import ConnectElsewhere
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.consistency import Contact
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import ConsensusClient, RaftMember

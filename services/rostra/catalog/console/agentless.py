@@ -15,9 +15,9 @@ from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.access.hiding import may_hide_instances
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.virtual_nodes import VIRTUAL_END, VIRTUAL_PREFIX
 from rostra.common.rpc.pages import entries_behind
-from rostra.common.rpc.time_slices import in_slices
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_CONNECTED, GATEWAY_PRESENCE_MISSING
 from rostra.v1.console_pb2 import AgentlessCounts
 

@@ -23,10 +23,10 @@ from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, visible_set
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import CHECK_EVERY, TimeSlice
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, Node, Service
 from rostra.common.model.members import Member
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.common.rpc.time_slices import CHECK_EVERY, TimeSlice
 
 _NODE: Final = itemgetter(0)
 KEEP_S: Final = 180.0

@@ -9,9 +9,9 @@ from msgspec import Struct
 
 from rostra.catalog.console.window import row_limit
 from rostra.catalog.store.store import Store, fold
-from rostra.common.durations import parse_duration
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.sessions import Session, SessionBehavior
+from rostra.common.text.durations import parse_duration
 
 
 class Lock(Struct, frozen=True):

@@ -17,10 +17,10 @@ from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.addresses import host_port
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.plain import place_of
-from rostra.common.rpc.time_slices import begin_request, in_slices
 
 MAX_KEYS: Final = 100_000
 """Of more keys, a search finds only those that begin with the text."""

@@ -39,7 +39,7 @@ from rostra.catalog.console.unrun import UnrunChecks
 from rostra.catalog.console.window import R, Selected, Selection, row_limit
 from rostra.catalog.core.assignments import Assignments, is_of_program
 from rostra.catalog.discovery import reads as queries
-from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
@@ -47,6 +47,7 @@ from rostra.catalog.store.store import fold
 from rostra.catalog.store.visibility import lists_key, sees_node, sees_session
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.members import Member
 from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
 from rostra.common.model.topics import (
@@ -62,7 +63,6 @@ from rostra.common.model.topics import (
 )
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.long_calls import wait_s
-from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.errors import BadRequest, RostraError
 from rostra.v1 import common_pb2, console_pb2, console_pb2_grpc
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_UNKNOWN

@@ -9,7 +9,7 @@ from typing import Final
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
-from rostra.common.rpc.time_slices import CHECK_EVERY, TimeSlice
+from rostra.common.loop.time_slices import CHECK_EVERY, TimeSlice
 
 AT_ONCE: Final = 256
 """Records between two looks at the clock."""

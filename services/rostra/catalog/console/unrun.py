@@ -16,10 +16,10 @@ from rostra.catalog.store.visibility import sees_check
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.hiding import may_hide_instances
 from rostra.common.access.levels import Level, Resource
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.runners import NOT_ALLOWED, RUNNER_SERVICE, is_runner
 from rostra.common.model.virtual_nodes import LOOPBACK, is_virtual
-from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.v1.catalog_stream_pb2 import TrackReplicasResponse
 from rostra.v1.console_pb2 import CountUnrunChecksResponse
 

@@ -9,8 +9,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from rostra.catalog.discovery.instances import instance_message
-from rostra.catalog.driver.listing import ListForm
 from rostra.catalog.store.store import fold
+from rostra.catalog.topics.listing import ListForm
 from rostra.common.model.catalog import Check, ServiceInstance
 from rostra.common.model.proto import check_to_proto, instance_to_proto, node_to_proto
 from rostra.v1 import catalog_pb2

@@ -19,6 +19,7 @@ from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, sees
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import Predicate
+from rostra.common.loop.time_slices import begin_request, in_slices, sorted_in_slices
 from rostra.common.model.catalog import Check, Service, ServiceSummary
 from rostra.common.model.conditions import NO_CONDITIONS, Conditions
 from rostra.common.model.coordinates import Coordinate
@@ -29,7 +30,6 @@ from rostra.common.model.proto import (
     summary_to_proto,
 )
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
-from rostra.common.rpc.time_slices import begin_request, in_slices, sorted_in_slices
 from rostra.v1 import catalog_pb2, gossip_pb2
 from rostra.v1.common_pb2 import ReadMeta
 

@@ -9,11 +9,11 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
+from rostra.catalog.audit.lines import Change
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.discovery.maintenance_orders import MaintenanceOrders
-from rostra.catalog.serving.audit import Change
-from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer

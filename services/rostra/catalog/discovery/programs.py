@@ -11,9 +11,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from rostra.catalog.store.store import Store, fold
-from rostra.common.durations import format_duration
 from rostra.common.model.catalog import EXTERNAL_NODE, NO_DEFINITION, Check, Registration, Service
 from rostra.common.model.sessions import Session
+from rostra.common.text.durations import format_duration
 from rostra.errors import BadRequest
 
 MIN_GRACE_S: Final = 3.0

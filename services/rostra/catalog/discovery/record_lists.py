@@ -21,15 +21,16 @@ from msgspec.structs import replace
 from rostra.catalog.discovery import forms
 from rostra.catalog.discovery.reads import Entries
 from rostra.catalog.discovery.repeated import RepeatedLists
-from rostra.catalog.driver.listing import Block, ListForm, Listing, Select, Selected
-from rostra.catalog.driver.publications import Publications
 from rostra.catalog.selection.sieve import Sieve
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.topic_types import ANY
 from rostra.catalog.store.visibility import CATALOG, visible_set
+from rostra.catalog.topics.listing import Block, ListForm, Listing, Select, Selected
+from rostra.catalog.topics.publications import Publications
 from rostra.common.access.caller import Caller, ReportingCaller
 from rostra.common.access.levels import Resource
 from rostra.common.filters import Predicate
+from rostra.common.loop.time_slices import TimeSlice, begin_request, in_slices, sorted_in_slices
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.nearness import distances_from
@@ -37,7 +38,6 @@ from rostra.common.model.proto import node_to_proto, status_from_proto
 from rostra.common.model.topics import NODES, Topic, TopicKind
 from rostra.common.rpc.fragments import fragment_of
 from rostra.common.rpc.pages import ASK_FOR_PAGES, CHUNK, NamedPage
-from rostra.common.rpc.time_slices import TimeSlice, begin_request, in_slices, sorted_in_slices
 from rostra.errors import BadRequest, RostraError
 from rostra.v1 import catalog_pb2
 from rostra.v1.common_pb2 import ReadMeta

@@ -10,13 +10,13 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final
 
-from rostra.catalog.driver.listing import ListForm, Listing
-from rostra.catalog.driver.publications import KEEP_S, Publications
 from rostra.catalog.store.store import Store
 from rostra.catalog.store.topic_types import exists
 from rostra.catalog.store.topic_walks import count_entries, is_large
+from rostra.catalog.topics.listing import ListForm, Listing
+from rostra.catalog.topics.publications import KEEP_S, Publications
+from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.topics import Topic
-from rostra.common.rpc.time_slices import TimeSlice
 
 MAX_REMEMBERED: Final = 16_384
 """Maximum number of lists whose last read is remembered."""

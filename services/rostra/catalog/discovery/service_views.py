@@ -12,9 +12,9 @@ from rostra.catalog.store.topic_types import instance_entry
 from rostra.catalog.store.topic_walks import capture_instances
 from rostra.catalog.store.visibility import CATALOG, visible_set
 from rostra.common.access.hiding import may_hide_instances
+from rostra.common.loop.time_slices import begin_request, in_slices, take_turn
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.topics import Entry, Topic
-from rostra.common.rpc.time_slices import begin_request, in_slices, take_turn
 from rostra.v1.catalog_pb2 import WatchServiceInstancesRequest
 from rostra.views.instances.selected import ServiceState, service_topic
 from rostra.views.view import View

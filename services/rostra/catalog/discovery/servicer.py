@@ -8,6 +8,9 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from rostra.catalog.audit.audit_log import Recording
+from rostra.catalog.audit.lines import Change
+from rostra.catalog.authorization.agreement import ServerAgreement
 from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.discovery import reads as queries
@@ -16,10 +19,7 @@ from rostra.catalog.discovery.lists import CatalogLists
 from rostra.catalog.discovery.record_lists import RecordLists, check_near
 from rostra.catalog.discovery.service_views import ServiceViews, StoreReader
 from rostra.catalog.discovery.wan_keys import mirror_key_change, mirror_wan_key_change
-from rostra.catalog.serving.agreement import ServerAgreement
-from rostra.catalog.serving.audit import Change
-from rostra.catalog.serving.audit_log import Recording
-from rostra.catalog.serving.datacenters import by_distance, in_any_datacenter, stream_in_any_datacenter
+from rostra.catalog.federation.datacenters import by_distance, in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
@@ -30,6 +30,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.filters import CHECK, SERVICE, SUMMARY, Predicate, Schema, compile_filter, schemas_of
 from rostra.common.filters.events import check_event
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.access_rules import is_uuid
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.events import VERSION, encode_event
@@ -49,7 +50,6 @@ from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.consensus import ConsensusClient, RaftMember, configuration_to_proto
 from rostra.common.role_clients.gossip import WAN, GossipClient, KeyAction
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.common.telemetry.dns_names import warn_about_dns_names
 from rostra.errors import BadRequest
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc, common_pb2, gossip_pb2

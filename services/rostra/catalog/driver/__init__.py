@@ -9,11 +9,6 @@
 ``replay``          builds the state of a log once, for a server that has not started
 ``replaced_log``    before each new attachment: whether consensus still has the log that the state was made of
 ``handover``        reports the applied index to consensus, and sends it snapshots
-``publications``    publishes the changes of watched topics, and wakes blocking queries; with ``watched_keys`` and ``view_sizes``
-``kept_answers``    tells watchers once that an answer that they keep has changed
-``publisher``       one topic for all its watchers, as snapshots and deltas
-``listing``         a publisher's records and their bytes, in the order of a gRPC list
-``topic_parts``     the publishers of one topic: tokens that see the same share one
 ``read_rounds``     waits until the state is as fresh as a read demands
 ``leadership``      the current leader, as consensus reports it; ``configurations`` has the servers
 ``state_age``       the time since the state was last known to have every committed entry

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog.core.state import CatalogState
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.authors import AUTHOR_LEVEL, LEADER, Author
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.errors import RostraError

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from rostra.catalog.store.sorted_records import SortedRecords
-from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.loop.time_slices import TimeSlice
 
 OBJECTS_PER_STEP: Final = 64
 LOOK_S: Final = 0.2

@@ -10,9 +10,9 @@ from typing import Final
 
 from rostra.catalog.driver.configurations import Configurations
 from rostra.catalog.driver.state_age import REPORT_S, StateAge
+from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.consensus import ConsensusClient, Leadership
-from rostra.common.rpc.back_off import BackOff
 from rostra.errors import RostraError
 from rostra.views.applied_index import AppliedIndex
 

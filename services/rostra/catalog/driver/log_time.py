@@ -11,11 +11,11 @@ from typing import Final
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
-from rostra.common.beats import next_beat
-from rostra.common.durations import format_duration
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.changes import CommandGroup
 from rostra.common.telemetry import troubles
 from rostra.common.telemetry.clock_check import BOUND_S
+from rostra.common.text.durations import format_duration
 from rostra.errors import RostraError
 
 LOOK_S: Final = 1.0

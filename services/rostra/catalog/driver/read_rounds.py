@@ -14,10 +14,10 @@ from typing import Final
 
 from rostra.catalog import metrics
 from rostra.common.hints import Mark
+from rostra.common.loop.back_off import BackOff
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.consensus import ConsensusClient, ReadIndexStream, RoundResult
-from rostra.common.rpc.back_off import BackOff
-from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.errors import NoLeader, NotServed, RostraError
 from rostra.views.applied_index import AppliedIndex
 

@@ -8,13 +8,13 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any, Final
 
+from rostra.catalog.authorization.command_rights import find_refusals
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.node_operations import with_nodes_by_name
+from rostra.catalog.federation.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.kv.versions import fill_page, prefix_message
 from rostra.catalog.selection.large import LargeReads
 from rostra.catalog.selection.small import MAX_ANSWER_BYTES, SmallReads
-from rostra.catalog.serving.command_rights import find_refusals
-from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.key_reads import get_key, is_read_only, read_transaction, read_transaction_in_parts
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
@@ -25,6 +25,7 @@ from rostra.catalog.store.visibility import sees_key
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.hiding import may_hide_keys, may_hide_results
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import TimeSlice, begin_request
 from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import Place, Relation
@@ -37,7 +38,6 @@ from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_keys import fill_key_value, key_value_to_proto, transaction_from_proto, transaction_result_to_proto
 from rostra.common.model.topics import key_topic, keys_topic
 from rostra.common.rpc.handlers import count_refusal
-from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.common.tracing.steps import for_each
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.v1 import catalog_stream_pb2, common_pb2, keys_pb2, keys_pb2_grpc

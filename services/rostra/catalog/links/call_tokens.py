@@ -6,11 +6,11 @@ import asyncio
 import itertools
 from typing import NamedTuple
 
-from rostra.catalog.serving.access_control import AccessControl
-from rostra.catalog.serving.token_watches import StreamTokens, TokenWatches
+from rostra.catalog.authorization.access_control import AccessControl
+from rostra.catalog.authorization.token_watches import StreamTokens, TokenWatches
 from rostra.common.access.link_use import require_link_use
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import ANONYMOUS_SECRET, digest
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import RostraError, UnknownToken
 from rostra.v1.catalog_stream_pb2 import WatchedToken, WatchTokens
 

@@ -11,16 +11,16 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
+from rostra.catalog.authorization.access_control import AccessControl
+from rostra.catalog.authorization.token_watches import TokenWatches
 from rostra.catalog.links.call_tokens import CallTokens
 from rostra.catalog.links.watch_filter import WatchFilter
-from rostra.catalog.serving.access_control import AccessControl
-from rostra.catalog.serving.token_watches import TokenWatches
+from rostra.common.listener.link_rules import OPEN_CLUSTER, check_link_method, filtered
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import Channel, InProcessChannel
-from rostra.common.rpc.link_rules import OPEN_CLUSTER, check_link_method, filtered
 from rostra.common.rpc.status import error_from_failure, error_from_rpc, readable, rpc_from_error
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.wrapping import until_refused
 from rostra.common.tracing.steps import STEP, Step
 from rostra.errors import NotReady, PermissionDenied, RostraError, Unavailable, UnknownToken

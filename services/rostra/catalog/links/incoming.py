@@ -11,11 +11,11 @@ import grpc
 
 from rostra.catalog import metrics
 from rostra.catalog.serving.parts import CatalogParts
+from rostra.common.listener.link_rules import LINK_METHODS, OPEN_CLUSTER, REVOKED, filtered
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.admission import LINK_PREFIX
 from rostra.common.rpc.caller import LINK, TOKEN_KEY, LinkMark
 from rostra.common.rpc.handlers import Handlers, changed_request
-from rostra.common.rpc.link_rules import LINK_METHODS, OPEN_CLUSTER, REVOKED, filtered
-from rostra.common.rpc.time_slices import in_slices
 from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
 from rostra.errors import Busy, NotReady, PermissionDenied, RostraError
 from rostra.v1.catalog_stream_pb2 import WatchRequest

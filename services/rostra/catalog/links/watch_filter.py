@@ -11,12 +11,12 @@ from typing import Any, Final
 from grpc import aio
 
 from rostra.catalog.links.call_tokens import CallTokens
+from rostra.common.listener.link_rules import filtered
+from rostra.common.loop.stream_tasks import StreamTasks
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.secret import bounded_secret
-from rostra.common.rpc.link_rules import filtered
 from rostra.common.rpc.pipe import Pipe
 from rostra.common.rpc.status import detail_from_error, readable
-from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import NoLeader, PermissionDenied, RostraError, Unavailable, UnknownToken
 from rostra.v1 import catalog_stream_pb2 as pb
 

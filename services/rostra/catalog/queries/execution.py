@@ -25,6 +25,7 @@ from rostra.catalog.store.tables import Key
 from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.access.hiding import may_hide_instances
+from rostra.common.loop.time_slices import in_slices, sorted_in_slices
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.proto_queries import query_to_proto
@@ -33,7 +34,6 @@ from rostra.common.role_clients.calls import request_header
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.common.rpc.pages import NamedPage, Page
-from rostra.common.rpc.time_slices import in_slices, sorted_in_slices
 from rostra.errors import BadRequest, RostraError, Timeout, Unavailable
 from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub

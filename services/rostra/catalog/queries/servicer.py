@@ -9,16 +9,17 @@ from typing import Any
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
+from rostra.catalog.authorization.access_reads import HIDDEN
 from rostra.catalog.discovery.reads import Entries
+from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.queries.execution import QueryExecution
-from rostra.catalog.serving.access_reads import HIDDEN
-from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_queries import query_from_proto, query_to_proto
 from rostra.common.model.queries import PreparedQuery, QueryFailover, RemoveQuery, SetQuery
@@ -27,7 +28,6 @@ from rostra.common.model.query_templates import fill_template
 from rostra.common.model.topics import QUERIES_TOPIC
 from rostra.common.rpc.caller import LINK
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
-from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest, NotFound
 from rostra.v1 import queries_pb2, queries_pb2_grpc
 from rostra.v1.queries_pb2_grpc import QueryServiceStub

@@ -18,13 +18,13 @@ from rostra.catalog.store.visibility import sees_key
 from rostra.common.access.hiding import may_hide_keys
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import schemas_of
+from rostra.common.loop.time_slices import TimeSlice, begin_request, in_slices
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_answers import KeyPrefix, ListedKeys
 from rostra.common.model.keys import KeyValue, rule_name, rule_prefix
 from rostra.common.model.selections import ListedTopic, Page, Selection
 from rostra.common.model.topics import Topic
 from rostra.common.rpc.long_calls import DEFAULT_WAIT_S
-from rostra.common.rpc.time_slices import TimeSlice, begin_request, in_slices
 from rostra.errors import Busy
 from rostra.v1 import common_pb2
 

@@ -9,7 +9,7 @@ from typing import Final, TypeVar
 from grpc import aio
 
 from rostra.catalog.driver.leadership import LeadershipWatch
-from rostra.catalog.serving.datacenters import ConnectElsewhere
+from rostra.catalog.federation.datacenters import ConnectElsewhere
 from rostra.common.model.identity import Identity
 from rostra.errors import NoLeader, NotConnected, NotLeader, NotReady, NotServed, RostraError, Timeout, Unavailable
 

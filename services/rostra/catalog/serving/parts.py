@@ -6,16 +6,16 @@ from collections.abc import Callable
 
 from msgspec import Struct
 
+from rostra.catalog.audit.audit_log import AuditLog
+from rostra.catalog.authorization.access_control import AccessControl
+from rostra.catalog.authorization.token_topics import TokenTopics
+from rostra.catalog.authorization.token_watches import TokenWatches
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.read_rounds import ReadRounds
-from rostra.catalog.serving.access_control import AccessControl
-from rostra.catalog.serving.audit_log import AuditLog
-from rostra.catalog.serving.datacenters import DatacenterRouter
+from rostra.catalog.federation.datacenters import DatacenterRouter
 from rostra.catalog.serving.leader_channel import LeaderChannel
-from rostra.catalog.serving.token_topics import TokenTopics
-from rostra.catalog.serving.token_watches import TokenWatches
 from rostra.common.model.admission import Heritage
 from rostra.common.model.identity import Identity
 

@@ -7,14 +7,14 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
-from rostra.catalog.serving.access_control import RESTORING
+from rostra.catalog.authorization.access_control import RESTORING
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.access.caller import Caller
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.topics import ACCESS_TOPIC, Topic
 from rostra.common.rpc.long_calls import wait_s
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.errors import NotReady, Unavailable
 from rostra.v1 import common_pb2
 

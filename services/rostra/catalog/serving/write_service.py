@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
+from rostra.catalog.audit.audit_log import CLIENT_LEFT
+from rostra.catalog.authorization.command_rights import check_command
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.command_writer import CommandWriter, Tell
 from rostra.catalog.driver.node_operations import with_nodes_by_name
-from rostra.catalog.serving.audit_log import CLIENT_LEFT
-from rostra.catalog.serving.command_rights import check_command
 from rostra.catalog.serving.idle_commands import is_idle
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads, timeout_s
 from rostra.catalog.serving.transaction_reads import without_clues
 from rostra.common.access.caller import Caller
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.authors import Author, client_author
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import Transaction
 from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.caller import IS_SYNC, TOKEN
-from rostra.common.rpc.time_slices import begin_request
 from rostra.common.tracing.steps import STEP, Step, begin, kind_of
 from rostra.errors import PermissionDenied, RostraError
 from rostra.v1 import common_pb2

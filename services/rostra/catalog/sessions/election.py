@@ -15,12 +15,12 @@ from msgspec import Struct
 
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.serving.key_reads import get_keys
-from rostra.common.durations import parse_duration
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.model.changes import Command
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb
 from rostra.common.model.sessions import DestroySession, Session
 from rostra.common.model.topics import key_topic
-from rostra.common.rpc.stream_tasks import StreamTasks
+from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, Conflict, NotFound, RostraError
 
 TRY_AGAIN_S: Final = 0.25

@@ -12,10 +12,10 @@ from typing import Any, Final
 from grpc import aio
 from msgspec.structs import replace
 
+from rostra.catalog.authorization.command_rights import check_command
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.discovery.reads import Entries
-from rostra.catalog.serving.command_rights import check_command
-from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
@@ -25,7 +25,8 @@ from rostra.catalog.store.store import fold
 from rostra.catalog.store.visibility import sees_session
 from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Resource
-from rostra.common.durations import format_go_duration, parse_duration
+from rostra.common.loop.stream_tasks import StreamTasks
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.authors import Author, client_author
 from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.changes import Command
@@ -40,8 +41,7 @@ from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.batches.calling import Batches
 from rostra.common.rpc.pages import RAISED_BYTES, NamedPage
-from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.time_slices import begin_request
+from rostra.common.text.durations import format_go_duration, parse_duration
 from rostra.errors import BadRequest, NotReady, RostraError
 from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
 

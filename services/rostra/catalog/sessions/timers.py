@@ -11,8 +11,8 @@ from typing import Final
 
 from rostra.catalog.sessions.timer_queue import TimerQueue
 from rostra.catalog.store.session_table import SessionTable
-from rostra.common.durations import parse_duration
 from rostra.common.model.sessions import Session
+from rostra.common.text.durations import parse_duration
 
 CONSUL_MULTIPLIER: Final = 2.0
 

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from rostra.common.rpc.time_slices import TimeSlice, TurnLimit
+from rostra.common.loop.time_slices import TimeSlice, TurnLimit
 
 MAX_WAITING: Final = 512
 """A stream with a longer line is not read. A hub has fewer in flight."""

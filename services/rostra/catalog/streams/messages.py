@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from typing import Any, Final, TypeVar
 
-from rostra.catalog.serving.token_watches import SendTokens
+from rostra.catalog.authorization.token_watches import SendTokens
 from rostra.catalog.streams.questions import SendPacked
 from rostra.catalog.streams.watch_stream import Send, SendContact, SendDelta, SendEnded, SendPart, SendReached, SendResumed
+from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import command_from_proto
 from rostra.common.model.consistency import Consistency
@@ -17,11 +18,10 @@ from rostra.common.model.topics import KEY_KINDS, Topic, TopicKind
 from rostra.common.role_clients.messages import KeptNotice
 from rostra.common.role_clients.streams import in_groups
 from rostra.common.rpc.status import detail_from_error
-from rostra.common.rpc.time_slices import TimeSlice
 from rostra.common.telemetry.clock_check import clock_for_clients_ms
 from rostra.errors import BadRequest, NoPath
 from rostra.v1 import catalog_stream_pb2
-from rostra.views.topic_resolver import MAX_NAME
+from rostra.views.reads.topic_resolver import MAX_NAME
 
 MAX_WHOLE_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of entries in one message, which has at most 4 MiB. A delta has fewer (``driver.publisher``)."""

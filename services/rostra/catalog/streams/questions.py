@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from rostra.catalog.driver.kept_answers import Keeper
-from rostra.catalog.driver.publisher import MAX_PART_BYTES, EncodedPart
-from rostra.catalog.driver.topic_parts import encode_entry
 from rostra.catalog.selection.small import SmallReads
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.topic_types import exists, normalized
 from rostra.catalog.store.visibility import limited
 from rostra.catalog.streams.watch_stream import SendPart, SendResumed
+from rostra.catalog.topics.kept_answers import Keeper
+from rostra.catalog.topics.publisher import MAX_PART_BYTES, EncodedPart
+from rostra.catalog.topics.topic_parts import encode_entry
 from rostra.common.access.caller import Caller
 from rostra.common.model.access import ANONYMOUS_SECRET
 from rostra.common.model.history import Place, Relation

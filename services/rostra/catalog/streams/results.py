@@ -13,7 +13,7 @@ from typing import Any, Final
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.command_writer import Waiter
 from rostra.catalog.streams.backlog import Backlog
-from rostra.common.rpc.gathering import gather
+from rostra.common.loop.gathering import gather
 from rostra.common.rpc.status import detail_from_error
 from rostra.v1 import catalog_stream_pb2
 

@@ -13,9 +13,7 @@ from msgspec.structs import replace
 
 from rostra.catalog import metrics
 from rostra.catalog.admission.heartbeats import Heartbeats
-from rostra.catalog.driver.publisher import Feed
-from rostra.catalog.driver.view_sizes import check_view_fits
-from rostra.catalog.serving.datacenters import RemoteMethod
+from rostra.catalog.federation.datacenters import RemoteMethod
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.streams.backlog import ANSWER_BYTES
 from rostra.catalog.streams.key_line import KeyLine
@@ -39,8 +37,12 @@ from rostra.catalog.streams.topic_lists import TopicLists
 from rostra.catalog.streams.watch_stream import SendPart
 from rostra.catalog.streams.watcher import Watcher
 from rostra.catalog.streams.writes import StreamWrites
+from rostra.catalog.topics.publisher import Feed
+from rostra.catalog.topics.view_sizes import check_view_fits
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.loop.stream_tasks import StreamTasks
+from rostra.common.loop.time_slices import TimeSlice, TurnLimit, in_slices
 from rostra.common.model.access import ANONYMOUS_SECRET, digest
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.history import Place, Relation
@@ -50,8 +52,6 @@ from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
 from rostra.common.rpc.caller import SENDER, TOKEN
 from rostra.common.rpc.hello import check_hello, make_hello
-from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.time_slices import TimeSlice, TurnLimit, in_slices
 from rostra.errors import BadRequest, Busy, NotReady, NotServed, PermissionDenied, Resync, RostraError, UnknownToken
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub

@@ -6,15 +6,15 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import aclosing
 from typing import Any
 
-from rostra.catalog.driver.publisher import MAX_PART_BYTES, MAX_PART_ENTRIES
+from rostra.catalog.federation.datacenters import stream_in_any_datacenter
 from rostra.catalog.selection.large import LargeReads
-from rostra.catalog.serving.datacenters import stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
 from rostra.catalog.store.topic_types import check_entry, instance_entry
 from rostra.catalog.streams.messages import topic_of
+from rostra.catalog.topics.publisher import MAX_PART_BYTES, MAX_PART_ENTRIES
 from rostra.common.model.catalog import Check, Node, ServiceInstance, ServiceSummary
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.packed_instances import LAYOUT, pack_page

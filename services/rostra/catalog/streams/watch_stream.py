@@ -23,7 +23,7 @@ from typing import TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.driver.publisher import EncodedDelta, EncodedPart, Feed, Publisher, Snapshot
+from rostra.catalog.topics.publisher import EncodedDelta, EncodedPart, Feed, Publisher, Snapshot
 from rostra.common.model.consistency import Contact
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic
 from rostra.common.role_clients.messages import UNASKED, KeptNotice

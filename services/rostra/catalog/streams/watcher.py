@@ -8,17 +8,17 @@ from functools import partial
 
 from msgspec import Struct
 
-from rostra.catalog.driver.kept_answers import Keeper
-from rostra.catalog.serving.token_topics import TokenPublisher
-from rostra.catalog.serving.token_watches import SendTokens, StreamTokens, TokenWatches
+from rostra.catalog.authorization.token_topics import TokenPublisher
+from rostra.catalog.authorization.token_watches import SendTokens, StreamTokens, TokenWatches
 from rostra.catalog.streams.backlog import Backlog
 from rostra.catalog.streams.reports import Listener
 from rostra.catalog.streams.watch_stream import Send, WatchState
+from rostra.catalog.topics.kept_answers import Keeper
+from rostra.common.loop.time_slices import TurnLimit
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import Place
 from rostra.common.model.packed_instances import LAYOUT
 from rostra.common.model.topics import Topic
-from rostra.common.rpc.time_slices import TurnLimit
 from rostra.errors import RostraError
 from rostra.v1 import catalog_stream_pb2
 

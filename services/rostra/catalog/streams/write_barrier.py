@@ -11,12 +11,12 @@ from rostra.catalog.streams.backlog import Backlog
 from rostra.catalog.streams.messages import apart
 from rostra.catalog.streams.results import StreamWrite
 from rostra.common.access.modes import AccessMode
+from rostra.common.loop.deadlines import Deadlines
+from rostra.common.loop.gathering import FULL_BATCH
+from rostra.common.loop.stream_tasks import StreamTasks
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.consistency import Consistency
-from rostra.common.rpc.deadlines import Deadlines
-from rostra.common.rpc.gathering import FULL_BATCH
 from rostra.common.rpc.request_lists import is_long_write
-from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import RostraError
 from rostra.v1.catalog_stream_pb2 import Write
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from rostra.cli import access_commands
-from rostra.cli.access_commands import add_key_flags, add_output_flags, key_of, new_parser, required, show
-from rostra.cli.access_objects import AUTH_METHODS, Object, objects
+from rostra.cli.acl import common_commands
+from rostra.cli.acl.common_commands import add_key_flags, add_output_flags, key_of, new_parser, required, show
+from rostra.cli.acl.objects import AUTH_METHODS, Object, objects
 from rostra.cli.files import json_of, text_of
 from rostra.cli.flags import Namespace, Parser
 from rostra.errors import BadRequest
 
-run_read = partial(access_commands.read, AUTH_METHODS)
-run_delete = partial(access_commands.delete, AUTH_METHODS)
-run_list = partial(access_commands.list_all, AUTH_METHODS)
+run_read = partial(common_commands.read, AUTH_METHODS)
+run_delete = partial(common_commands.delete, AUTH_METHODS)
+run_list = partial(common_commands.list_all, AUTH_METHODS)
 
 KUBERNETES = {"kubernetes-host": "Host", "kubernetes-ca-cert": "CACert", "kubernetes-service-account-jwt": "ServiceAccountJWT"}
 """The flags that stand for fields of ``Config``, for methods of the type ``kubernetes``."""
@@ -85,7 +85,7 @@ def _fields(options: Namespace) -> Object:
     texts["TokenNameFormat"] = options.token_name_format
     given: Object = {field: text for field, text in texts.items() if text}
     if options.max_token_ttl:
-        from rostra.common.durations import format_duration
+        from rostra.common.text.durations import format_duration
 
         given["MaxTokenTTL"] = format_duration(options.max_token_ttl)
     if options.config:

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from rostra.cli import access_commands
-from rostra.cli.access_commands import add_key_flags, add_output_flags, new_parser, required, show
-from rostra.cli.access_links import variable
-from rostra.cli.access_objects import BINDING_RULES, Object, objects
+from rostra.cli.acl import common_commands
+from rostra.cli.acl.common_commands import add_key_flags, add_output_flags, new_parser, required, show
+from rostra.cli.acl.link_flags import variable
+from rostra.cli.acl.objects import BINDING_RULES, Object, objects
 from rostra.cli.flags import Namespace, Parser
 from rostra.cli.output import complain
 from rostra.errors import BadRequest
 
-run_read = partial(access_commands.read, BINDING_RULES)
-run_delete = partial(access_commands.delete, BINDING_RULES)
-run_list = partial(access_commands.list_all, BINDING_RULES)
+run_read = partial(common_commands.read, BINDING_RULES)
+run_delete = partial(common_commands.delete, BINDING_RULES)
+run_list = partial(common_commands.list_all, BINDING_RULES)
 
 FIELDS = {"description": "Description", "bind_type": "BindType", "bind_name": "BindName", "selector": "Selector"}
 """The fields of the API that the flags give."""

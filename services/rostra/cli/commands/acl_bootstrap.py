@@ -6,8 +6,8 @@ import json
 import os
 from collections.abc import Sequence
 
-from rostra.cli.access_commands import show
-from rostra.cli.access_objects import TOKENS
+from rostra.cli.acl.common_commands import show
+from rostra.cli.acl.objects import TOKENS
 from rostra.cli.files import text_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from rostra.cli import exits
-from rostra.cli.access_objects import TOKENS, AccessObjects
+from rostra.cli.acl.objects import TOKENS, AccessObjects
 from rostra.cli.flags import Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_json, print_text

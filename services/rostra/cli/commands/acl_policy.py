@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from rostra.cli import access_commands
-from rostra.cli.access_commands import add_key_flags, add_output_flags, key_of, new_parser, required, show
-from rostra.cli.access_objects import POLICIES, Object, objects
+from rostra.cli.acl import common_commands
+from rostra.cli.acl.common_commands import add_key_flags, add_output_flags, key_of, new_parser, required, show
+from rostra.cli.acl.objects import POLICIES, Object, objects
 from rostra.cli.files import text_of
 from rostra.cli.flags import Parser
 
-run_read = partial(access_commands.read, POLICIES)
-run_delete = partial(access_commands.delete, POLICIES)
-run_list = partial(access_commands.list_all, POLICIES)
+run_read = partial(common_commands.read, POLICIES)
+run_delete = partial(common_commands.delete, POLICIES)
+run_list = partial(common_commands.list_all, POLICIES)
 
 
 def run_create(arguments: Sequence[str]) -> int:

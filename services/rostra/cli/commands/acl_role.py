@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from rostra.cli import access_commands
-from rostra.cli.access_commands import add_output_flags, key_of, new_parser, required, show
-from rostra.cli.access_links import add_link_flags, links, merge, required_links
-from rostra.cli.access_objects import ROLES, AccessObjects, Object
+from rostra.cli.acl import common_commands
+from rostra.cli.acl.common_commands import add_output_flags, key_of, new_parser, required, show
+from rostra.cli.acl.link_flags import add_link_flags, links, merge, required_links
+from rostra.cli.acl.objects import ROLES, AccessObjects, Object
 from rostra.cli.flags import Parser
 from rostra.cli.http_api import Api
 
-run_read = partial(access_commands.read, ROLES)
-run_delete = partial(access_commands.delete, ROLES)
-run_list = partial(access_commands.list_all, ROLES)
+run_read = partial(common_commands.read, ROLES)
+run_delete = partial(common_commands.delete, ROLES)
+run_list = partial(common_commands.list_all, ROLES)
 
 
 def run_create(arguments: Sequence[str]) -> int:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from rostra.cli.access_commands import required, show
-from rostra.cli.access_links import templates_in, variable
-from rostra.cli.access_objects import POLICIES
+from rostra.cli.acl.common_commands import required, show
+from rostra.cli.acl.link_flags import templates_in, variable
+from rostra.cli.acl.objects import POLICIES
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_json, print_text

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
-from rostra.cli import access_commands
-from rostra.cli.access_commands import add_key_flags, add_output_flags, key_of, new_parser, show
-from rostra.cli.access_links import Links, add_append_flags, add_link_flags, links, merge, required_links
-from rostra.cli.access_objects import TOKENS, AccessObjects, Object, objects
+from rostra.cli.acl import common_commands
+from rostra.cli.acl.common_commands import add_key_flags, add_output_flags, key_of, new_parser, show
+from rostra.cli.acl.link_flags import Links, add_append_flags, add_link_flags, links, merge, required_links
+from rostra.cli.acl.objects import TOKENS, AccessObjects, Object, objects
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain
 from rostra.errors import Unsupported
 
-run_delete = partial(access_commands.delete, TOKENS)
-run_list = partial(access_commands.list_all, TOKENS)
+run_delete = partial(common_commands.delete, TOKENS)
+run_list = partial(common_commands.list_all, TOKENS)
 
 MERGED = {
     "Policies": "merge-policies",
@@ -58,7 +58,7 @@ def run_create(arguments: Sequence[str]) -> int:
         **required_links(options, api, "token", has_roles=True),
     }
     if options.expires_ttl:
-        from rostra.common.durations import format_duration
+        from rostra.common.text.durations import format_duration
 
         token["ExpirationTTL"] = format_duration(options.expires_ttl)
     return show(options, TOKENS, AccessObjects(api, TOKENS).create(token))

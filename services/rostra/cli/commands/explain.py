@@ -9,11 +9,11 @@ from typing import Any, Final, NamedTuple
 from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from rostra.cli.console_data import Row, answers, clock, duration, first_line, limits
-from rostra.cli.dns_names import FAILING, TAG, Lookup, as_resolved, explain_other, look_up, with_tag
+from rostra.cli.explain.dns_names import FAILING, TAG, Lookup, as_resolved, explain_other, look_up, with_tag
+from rostra.cli.explain.refused_entries import refusals_text, refused_entries
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain, print_json, print_table, print_text
-from rostra.cli.refused_entries import refusals_text, refused_entries
 from rostra.errors import BadRequest, NotFound, Unavailable
 
 COLOURS: Final = {"no": "red", "partly": "yellow", "yes": "green"}

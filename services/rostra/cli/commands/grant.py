@@ -13,15 +13,15 @@ from contextlib import ExitStack
 from ipaddress import ip_address
 from typing import Final, NamedTuple
 
-from rostra.cli.access_objects import POLICIES, TOKENS, AccessObjects, Object
+from rostra.cli.acl.objects import POLICIES, TOKENS, AccessObjects, Object
+from rostra.cli.acl.programs import FLAGS, LOCAL_AGENT, PLACEHOLDER, PROGRAMS, Recipe, listing, recipe_of
 from rostra.cli.files import FOR_OWNER, text_of, write_new
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused
 from rostra.cli.output import complain, print_line
-from rostra.cli.programs import FLAGS, LOCAL_AGENT, PLACEHOLDER, PROGRAMS, Recipe, listing, recipe_of
 from rostra.client.errors import BadSetting
 from rostra.client.settings import Agent
-from rostra.common.durations import format_duration
+from rostra.common.text.durations import format_duration
 from rostra.errors import BadRequest, Conflict, RostraError, Unavailable
 
 READ_ONLY: Final = "people-read-only"

@@ -17,7 +17,7 @@ from rostra.cli.files import FOR_OWNER
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_line, reason_of
 from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
-from rostra.common.durable import make_folder, sync_folder
+from rostra.common.files.durable import make_folder, sync_folder
 from rostra.common.model.addresses import host_port
 from rostra.common.system import sync_file
 from rostra.errors import BadRequest, Conflict, Unavailable
@@ -91,8 +91,8 @@ def _address(text: str) -> str:
 
 def _names(datacenter: str, domain: str) -> tuple[str, str]:
     """As an agent checks and spells them."""
-    from rostra.agent.config import load
     from rostra.agent.tls.connector import CertificateNames
+    from rostra.config import load
 
     settings = load(["-dev", f"-datacenter={datacenter}", f"-domain={domain}"], {}).settings
     datacenter, domain = settings.identity.datacenter, settings.dns.domain

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.key_store import KeyStore, key_argument
+from rostra.cli.kv.key_store import KeyStore, key_argument
 from rostra.cli.output import can_ask, is_agreed, print_line, visible
 from rostra.errors import BadRequest, Conflict
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.key_history import key_of, moment, print_differences, talk
+from rostra.cli.kv.key_history import key_of, moment, print_differences, talk
 from rostra.client import history
 
 

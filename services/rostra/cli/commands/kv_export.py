@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
-from rostra.cli.key_store import QUERYING, KeyStore, key_argument, path_of_key
+from rostra.cli.kv.key_store import QUERYING, KeyStore, key_argument, path_of_key
 from rostra.cli.output import Progress, print_bytes
 from rostra.errors import Unavailable
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.key_store import KeyStore, KeyValue, key_argument
+from rostra.cli.kv.key_store import KeyStore, KeyValue, key_argument
 from rostra.cli.output import print_bytes, print_line, visible
 from rostra.errors import BadRequest, NotFound
 
@@ -33,7 +33,7 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("separator", "The separator for -keys. If empty, full names are shown.", default="/", metavar="text")
     options = parser.parse(arguments)
     if options.at is not None:
-        from rostra.cli.key_history import print_past  # only -at pays for it
+        from rostra.cli.kv.key_history import print_past  # only -at pays for it
 
         print_past(options)
         return

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.key_history import key_of, talk
-from rostra.cli.key_store import KeyStore
+from rostra.cli.kv.key_history import key_of, talk
+from rostra.cli.kv.key_store import KeyStore
 from rostra.cli.output import can_ask, complain, is_agreed, print_json, print_line, print_table
 from rostra.client import history
 from rostra.client.settings import quote

@@ -11,11 +11,11 @@ from typing import Any, Final
 from rostra.cli.files import data_of, json_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import OK, Api
-from rostra.cli.key_store import KeyStore, has_hidden_characters
+from rostra.cli.kv.key_store import KeyStore, has_hidden_characters
 from rostra.cli.output import complain, print_line, tracked, visible
 from rostra.client.transactions import BODY_SIZE_MAX, Batch, Write, batches
-from rostra.common.base64_text import decode_base64
-from rostra.common.text_files import decode
+from rostra.common.text.base64_text import decode_base64
+from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict
 
 OPERATIONS_MAX: Final = 64

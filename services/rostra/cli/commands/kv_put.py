@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from rostra.cli.files import data_of
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.key_store import WRITING, KeyStore, has_hidden_characters
+from rostra.cli.kv.key_store import WRITING, KeyStore, has_hidden_characters
 from rostra.cli.output import print_line
-from rostra.common.base64_text import decode_base64
+from rostra.common.text.base64_text import decode_base64
 from rostra.errors import BadRequest, Conflict
 
 

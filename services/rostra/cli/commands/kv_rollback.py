@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.key_history import key_of, moment, print_differences, talk
+from rostra.cli.kv.key_history import key_of, moment, print_differences, talk
 from rostra.cli.output import can_ask, complain, is_agreed, print_line, tracked
 from rostra.client import history
 from rostra.client.values import Version

@@ -18,12 +18,12 @@ from queue import Empty, SimpleQueue
 from typing import Final, Self
 
 from rostra.cli import exits
-from rostra.cli.child import GRACE_S, Child, command_line
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
-from rostra.cli.key_store import KeyStore
-from rostra.cli.lock_recipe import RENEW_S, RETRY_S, TTL_S, Lock, Mutex, Semaphore, Session, joined
+from rostra.cli.kv.key_store import KeyStore
+from rostra.cli.kv.lock_recipe import RENEW_S, RETRY_S, TTL_S, Lock, Mutex, Semaphore, Session, joined
 from rostra.cli.output import complain, print_line, reason_of
+from rostra.cli.processes.child import GRACE_S, Child, command_line
 from rostra.errors import BadRequest, RostraError, Unavailable
 
 ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)

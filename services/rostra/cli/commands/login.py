@@ -7,12 +7,12 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from rostra.cli.access_commands import required
+from rostra.cli.acl.common_commands import required
 from rostra.cli.files import replacing
 from rostra.cli.flags import Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain, reason_of
-from rostra.common.text_files import decode
+from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest
 
 
@@ -54,7 +54,7 @@ def run(arguments: Sequence[str]) -> None:
             body = {"AuthMethod": options.method, "BearerToken": credentials, "Meta": dict(options.meta)}
             answer = api.ask("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
         else:
-            from rostra.cli.browser_login import ask_person
+            from rostra.cli.acl.browser_login import ask_person
 
             answer = ask_person(api, options.method, options.oidc_callback_listen_addr, dict(options.meta))
         token = json.loads(answer.body)

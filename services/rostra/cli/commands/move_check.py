@@ -7,14 +7,14 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from rostra.agent.config import review
 from rostra.cli import exits
 from rostra.cli.commands.validate import as_flags, split_at_dashes
 from rostra.cli.flags import Parser
 from rostra.cli.moving.forecast import Forecast
 from rostra.cli.moving.sources import Source
+from rostra.cli.operations.snapshot_files import add_key_flag
 from rostra.cli.output import print_json, print_text
-from rostra.cli.snapshot_files import add_key_flag
+from rostra.config import review
 from rostra.errors import BadRequest
 
 ONLY_FIRST = dict.fromkeys(("raft_first_index", "bootstrap_expect"), "  # on one server, for its first start")

@@ -15,8 +15,8 @@ from rostra.cli.flags import Parser
 from rostra.cli.moving.differences import Difference, Differences, How
 from rostra.cli.moving.rights import Rights
 from rostra.cli.moving.sources import Source, add_source_flags, source_of
+from rostra.cli.operations.snapshot_files import add_key_flag
 from rostra.cli.output import print_json, print_text
-from rostra.cli.snapshot_files import add_key_flag
 from rostra.errors import BadRequest, RostraError
 
 SIDES = ("first", "second")

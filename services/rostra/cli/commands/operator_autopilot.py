@@ -109,8 +109,8 @@ def run_state(arguments: Sequence[str]) -> int:
 
 
 def _wait(options: Namespace) -> int:
-    from rostra.cli.restart_wait import LEAST_LIMIT_S, STEADY_S, wait  # only -wait pays for them
-    from rostra.common.durations import parse_duration
+    from rostra.cli.operations.restart_wait import LEAST_LIMIT_S, STEADY_S, wait  # only -wait pays for them
+    from rostra.common.text.durations import parse_duration
 
     try:
         limit_s = parse_duration(options.wait)

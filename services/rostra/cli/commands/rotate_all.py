@@ -1,4 +1,4 @@
-"""``rostra rotate all``: shuts out a stolen server, and changes all secrets. ``rostra.cli.rotation`` decides the steps."""
+"""``rostra rotate all``: shuts out a stolen server, and changes all secrets. ``rostra.cli.operations.rotation`` decides the steps."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from rostra.cli import exits
-from rostra.cli.access_objects import ANONYMOUS
+from rostra.cli.acl.objects import ANONYMOUS
 from rostra.cli.commands import rotate, rotate_backup_key
 from rostra.cli.commands.secrets_folder import EDGE_INVITE, SecretsFolder
 from rostra.cli.files import text_of, write_atomically
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
+from rostra.cli.operations.rotation import NODES, Holder, Progress, Seen, Step, key_of, plan, steps, unwanted
 from rostra.cli.output import can_ask, complain, is_agreed, print_line, print_table
-from rostra.cli.rotation import NODES, Holder, Progress, Seen, Step, key_of, plan, steps, unwanted
 from rostra.errors import BadRequest, Conflict, RostraError
 
 T = TypeVar("T")

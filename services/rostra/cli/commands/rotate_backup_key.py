@@ -13,7 +13,7 @@ from rostra.cli.http_api import Api
 from rostra.cli.output import complain, print_line, reason_of
 from rostra.common.backup.seal import new_key, private_keys, public_key
 from rostra.common.backup.sources import MAX_KEY_FILE_BYTES
-from rostra.common.text_files import as_utf8
+from rostra.common.text.text_files import as_utf8
 from rostra.errors import BadRequest, Conflict
 
 

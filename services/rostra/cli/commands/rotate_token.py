@@ -18,12 +18,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from rostra.cli.access_objects import TOKENS, AccessObjects, Object
+from rostra.cli.acl.objects import TOKENS, AccessObjects, Object
 from rostra.cli.files import write_atomically
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import FORBIDDEN, Api, Refused
 from rostra.cli.output import complain, print_line
-from rostra.common.locks import Taken, lock_file
+from rostra.common.files.locks import Taken, lock_file
 from rostra.errors import BadRequest, Conflict
 
 MANAGEMENT_POLICY: Final = "00000000-0000-0000-0000-000000000001"

@@ -20,9 +20,9 @@ from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
 from rostra.common.admission.cluster_file import ClusterFile, read_cluster_file
 from rostra.common.admission.invitation import read_invitation
-from rostra.common.durable import make_folder
+from rostra.common.files.durable import make_folder
 from rostra.common.model.admission import fingerprint_of
-from rostra.common.text_files import decode
+from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest, Conflict
 
 EDGE_INVITE: Final = "edge.invite"

@@ -11,8 +11,8 @@ from typing import NamedTuple
 import msgspec
 
 from rostra.cli.flags import Parser
+from rostra.cli.operations.snapshot_files import Source, add_key_flag, snapshot_file
 from rostra.cli.output import opened, print_json, print_line, print_table, print_text
-from rostra.cli.snapshot_files import Source, add_key_flag, snapshot_file
 from rostra.common.backup.archive import CONSULS_STATE, META, SMALL_BYTES, ArchiveWriter, BadSnapshot, consuls_meta
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import advised_first_index, identify

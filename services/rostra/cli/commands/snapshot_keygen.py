@@ -9,7 +9,7 @@ from pathlib import Path
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_line, reason_of
 from rostra.common.backup.seal import new_key
-from rostra.common.durable import changing_folder
+from rostra.common.files.durable import changing_folder
 from rostra.common.system import sync_file
 from rostra.errors import BadRequest
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.cli.flags import Parser
+from rostra.cli.operations.snapshot_files import add_key_flag
 from rostra.cli.output import complain, print_json, print_table
-from rostra.cli.snapshot_files import add_key_flag
 from rostra.common.backup.newest import MAX_NOTES, SHORT_ID, Candidate, shown_time
 from rostra.common.backup.sources import list_backups
 from rostra.errors import BadRequest

@@ -10,8 +10,8 @@ import msgspec
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api, Query, Refused
+from rostra.cli.operations.snapshot_files import add_key_flag, snapshot_file
 from rostra.cli.output import Progress, complain, print_line
-from rostra.cli.snapshot_files import add_key_flag, snapshot_file
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.records import KINDS, REVIVABLE, Restored, RestoreProgress
 from rostra.common.model.access import BindingRule

@@ -12,8 +12,8 @@ from typing import IO
 from rostra.cli.files import atomic_file, links_to_standard_output
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
+from rostra.cli.operations.snapshot_files import add_key_flag
 from rostra.cli.output import Progress, complain, print_line, reason_of
-from rostra.cli.snapshot_files import add_key_flag
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta
 from rostra.common.backup.sources import Keys, peek_seal
 from rostra.errors import BadRequest, RostraError, Unavailable

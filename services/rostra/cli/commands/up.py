@@ -1,5 +1,5 @@
 """``rostra up``, for a first look: the six roles of one server, each in a process of its own, or a cluster on this machine
-(``rostra.cli.local_cluster``). It is no supervisor: it restarts nothing by itself."""
+(``rostra.cli.processes.local_cluster``). It is no supervisor: it restarts nothing by itself."""
 
 from __future__ import annotations
 
@@ -11,16 +11,17 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Final
 
-from rostra.agent.config.flags import asks_for_help
-from rostra.agent.config.load import Sources, review
-from rostra.agent.config.node_review import load_node
-from rostra.cli import exits, local_cluster, node_control
+from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_line, print_text
-from rostra.cli.process_group import ProcessGroup
+from rostra.cli.processes import local_cluster, node_control
+from rostra.cli.processes.process_group import ProcessGroup
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.system import socket_directory
 from rostra.common.telemetry.logs import never_waiting
+from rostra.config.flags import asks_for_help
+from rostra.config.load import Sources, review
+from rostra.config.node_review import load_node
 from rostra.errors import BadRequest, ConfigError
 
 STOP_ORDER: Final = ("gateway", "dns", "local", "catalog", "consensus", "gossip")

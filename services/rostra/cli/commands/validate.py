@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from rostra.agent.config.effective import as_json, as_text
-from rostra.agent.config.load import Sources
-from rostra.agent.config.node_review import is_for_services, load_node
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_line, print_text
+from rostra.config.effective import as_json, as_text
+from rostra.config.load import Sources
+from rostra.config.node_review import is_for_services, load_node
 from rostra.errors import BadRequest
 
 

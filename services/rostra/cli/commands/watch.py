@@ -14,11 +14,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from rostra.cli import exits
-from rostra.cli.child import Child, command_line
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Answer, Api
 from rostra.cli.output import complain, print_json, reason_of
-from rostra.common.typed_text import note_typed
+from rostra.cli.processes.child import Child, command_line
+from rostra.common.text.typed_text import note_typed
 from rostra.common.watches.follower import INDEX_VARIABLE, NO_TOKEN, Follower, is_emptied
 from rostra.common.watches.types import TYPES, Watched
 from rostra.errors import PermissionDenied, RostraError

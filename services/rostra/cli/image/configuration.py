@@ -10,16 +10,16 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
-from rostra.agent.config.addresses.machine import first_usable, needs_zone, this_machine
-from rostra.agent.config.etcd import is_on_etcd
-from rostra.agent.config.key import LISTS, MAPS, VARIABLE_PREFIX
-from rostra.agent.config.load import read_sources, source_files
-from rostra.agent.config.merged import merge
-from rostra.agent.config.raw_values import Diagnostics, RawValue
-from rostra.agent.config.roles import KEEPERS
 from rostra.cli.image import data_directory
 from rostra.cli.image.mounts import is_on_volume, require_readable
 from rostra.cli.output import complain
+from rostra.config.addresses.machine import first_usable, needs_zone, this_machine
+from rostra.config.etcd import is_on_etcd
+from rostra.config.key import LISTS, MAPS, VARIABLE_PREFIX
+from rostra.config.load import read_sources, source_files
+from rostra.config.merged import merge
+from rostra.config.raw_values import Diagnostics, RawValue
+from rostra.config.roles import KEEPERS
 from rostra.errors import RostraError
 
 CONFIG_DIRECTORY: Final = Path("/consul/config")

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from rostra.cli.image.mounts import is_on_volume, is_writable, require_writable
-from rostra.common.shared_folder import is_consuls, own_folder
+from rostra.common.files.shared_folder import is_consuls, own_folder
 from rostra.errors import RostraError
 
 CONSUL_VOLUME: Final = Path("/consul/data")

@@ -66,7 +66,7 @@ def starts_server(arguments: Sequence[str]) -> bool:
     if not flags:
         return command != "catalog" or any(name.startswith("ROSTRA_") and value for name, value in os.environ.items())
     if command == "up":
-        from rostra.cli.node_control import VERBS
+        from rostra.cli.processes.node_control import VERBS
 
         return not any(word.startswith("-") and word.lstrip("-").partition("=")[0] in VERBS for word in flags)
     return flags[0].startswith("-")

@@ -9,18 +9,18 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from rostra.agent.config import Review
 from rostra.agent.consul.files import living_members
 from rostra.agent.consul.registrations import Registrations
 from rostra.cli.moving.differences import has_ttl
 from rostra.cli.moving.sources import Source
 from rostra.common.agent_api.rules import is_script
 from rostra.common.backup.records import advised_first_index, shown
+from rostra.common.files.shared_folder import is_in_consuls
 from rostra.common.model.catalog import Check
 from rostra.common.model.keys import MAX_VALUE_BYTES, SMALL_VALUE_BYTES, KeyValue
 from rostra.common.model.queries import PreparedQuery
 from rostra.common.model.sessions import Session
-from rostra.common.shared_folder import is_in_consuls
+from rostra.config import Review
 
 FIXED_PAUSE_S: Final = 30
 """Two starts of all agents at once, with their elections."""

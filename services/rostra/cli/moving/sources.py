@@ -13,8 +13,8 @@ from typing import Final
 
 from rostra.cli.flags import Namespace, Parser
 from rostra.cli.http_api import Api, Refused
+from rostra.cli.operations.snapshot_files import snapshot_file
 from rostra.cli.output import Progress
-from rostra.cli.snapshot_files import snapshot_file
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import Record

@@ -20,7 +20,7 @@ from typing import Final, NoReturn
 from msgspec import Struct
 
 from rostra.common.access.levels import NAMED, WHOLE, Level, Resource
-from rostra.common.document import NO_COMMENTS, Node, SyntaxProblem, Table, read_blocks, read_json
+from rostra.common.text.document import NO_COMMENTS, Node, SyntaxProblem, Table, read_blocks, read_json
 from rostra.errors import BadRequest
 
 MAX_LENGTH: Final = 1 << 17

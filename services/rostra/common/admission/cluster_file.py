@@ -10,7 +10,7 @@ import msgspec
 
 from rostra.common.admission.invitation import Invite
 from rostra.common.model.admission import Heritage, fingerprint_of
-from rostra.common.text_files import decode
+from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest
 
 VERSION: Final = 1

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from rostra.common.admission.cluster_file import FirstTokens
-from rostra.common.durable import replace_file
+from rostra.common.files.durable import replace_file
 from rostra.errors import RostraError
 
 

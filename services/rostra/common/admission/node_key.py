@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from rostra.common.private_keys import load_private_key
-from rostra.common.text_files import as_utf8
+from rostra.common.text.text_files import as_utf8
 from rostra.errors import RostraError
 
 MAX_BYTES: Final = 65536

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 from rostra.common.access.levels import Level, Resource
 from rostra.common.agent_api.guard import Guard, NodeState
 from rostra.common.filters import CHECK, SERVICE, compile_filter
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service
 from rostra.common.model.proto import check_to_proto, definition_from_proto, service_to_proto, status_from_proto
 from rostra.common.rpc.pages import RAISED_BYTES, Page
-from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest, NotFound
 from rostra.v1 import agent_pb2, catalog_pb2
 

@@ -24,7 +24,7 @@ from rostra.common.backup.newest import Candidate, choose, saved_s
 from rostra.common.backup.other_files import is_log_or_marker, is_other_archive, may_be_backup
 from rostra.common.backup.places import CONNECTIONS, Bucket, Folder, Stored
 from rostra.common.backup.schedule import ENDING, SEALED_ENDING, bucket_and_prefix, prefix_and_time
-from rostra.common.text_files import as_utf8
+from rostra.common.text.text_files import as_utf8
 from rostra.errors import BadRequest, RostraError
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from rostra.common.model.catalog import Service
 from rostra.common.model.events import Event, is_event_id
-from rostra.common.patterns import PatternError, compile_pattern
+from rostra.common.text.patterns import PatternError, compile_pattern
 from rostra.errors import BadRequest
 
 

@@ -21,8 +21,8 @@ from typing import Any, Final, TypeAlias
 from msgspec import Struct
 
 from rostra.common.filters.selectors import FieldKind, Schema, Selected, UnknownValue, select
-from rostra.common.patterns import MAX_SIZE, PatternError, compile_pattern
-from rostra.common.text_files import decode_byte_escapes
+from rostra.common.text.patterns import MAX_SIZE, PatternError, compile_pattern
+from rostra.common.text.text_files import decode_byte_escapes
 from rostra.errors import BadRequest
 
 Predicate: TypeAlias = Callable[[Any], bool]

@@ -14,11 +14,11 @@ from urllib.parse import urlencode
 import msgspec
 from msgspec import Raw, Struct
 
-from rostra.common.disk_threads import on_disk
-from rostra.common.http_exchange import ExchangeError, Response, Tail, exchange
-from rostra.common.http_route import HttpRoute, endpoint, http_url
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.kubernetes.kubeconfig import Access, read_access
 from rostra.common.model.addresses import host_port
+from rostra.common.net.http_exchange import ExchangeError, Response, Tail, exchange
+from rostra.common.net.http_route import HttpRoute, endpoint, http_url
 from rostra.errors import Unavailable
 
 T = TypeVar("T")

@@ -13,11 +13,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from rostra.common.client_tls import client_context
 from rostra.common.environment import child_environment
-from rostra.common.memory_files import memory_file
+from rostra.common.files.memory_files import memory_file
 from rostra.common.model.addresses import host_port
-from rostra.common.typed_text import as_written
+from rostra.common.net.client_tls import client_context
+from rostra.common.text.typed_text import as_written
 from rostra.errors import Unavailable
 
 SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")

@@ -11,9 +11,9 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.durations import format_go_duration
 from rostra.common.model.access import AccessRecord, AuthMethod, BeginAccess, BindingRule, Policy, RemoveAccess, Role, SetAccess, Token
 from rostra.common.model.rules import UUID_LENGTH
+from rostra.common.text.durations import format_go_duration
 from rostra.errors import BadRequest
 
 MIN_TTL_S: Final = 60.0

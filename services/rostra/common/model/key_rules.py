@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.catalog import Registration
 from rostra.common.model.keys import (
     MAX_VALUE_BYTES,
@@ -21,6 +20,7 @@ from rostra.common.model.keys import (
 )
 from rostra.common.model.rules import UUID_LENGTH, check_name, check_registration, check_service_and_checks
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
+from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
 
 MAX_OPERATIONS: Final = 128

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.queries import PreparedQuery, RemoveQuery, ServiceQuery, SetQuery
 from rostra.common.model.query_templates import check_template
 from rostra.common.model.rules import UUID_LENGTH, check_name, check_query_meta
+from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
 
 MAX_ENTRIES: Final = 1024

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from rostra.common.model.queries import NAME_PREFIX_MATCH, PreparedQuery, ServiceQuery
 from rostra.common.model.rules import MAX_NAME_LENGTH
-from rostra.common.patterns import PatternError, compile_pattern
+from rostra.common.text.patterns import PatternError, compile_pattern
 from rostra.errors import BadRequest
 
 _PART: Final = re.compile(r"\$\$|\$\{")

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.common.durations import parse_duration
+from rostra.common.text.durations import parse_duration
 
 ELECTION_TTL: Final = "15s"
 

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from rostra.common.environment import child_environment
-from rostra.common.http_exchange import Tail
+from rostra.common.net.http_exchange import Tail
 from rostra.common.process_limits import start_program
 
 CHUNK: Final = 65_536
@@ -31,7 +31,7 @@ ORPHANS_S: Final = 0.1
 class Command:
     """Runs ``args`` repeatedly, one run at a time, each in its own session and process group. With ``grace_s``, the group gets SIGTERM
     that long before SIGKILL. With ``may_leave``, what the program has started goes on after the program has ended by itself.
-    Text in ``args`` is encoded with the locale, as it was typed; see ``rostra.common.typed_text``."""
+    Text in ``args`` is encoded with the locale, as it was typed; see ``rostra.common.text.typed_text``."""
 
     def __init__(self, args: Sequence[str | bytes], *, grace_s: float = 0.0, may_leave: bool = False) -> None:
         self._args = args

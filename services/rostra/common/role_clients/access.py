@@ -11,6 +11,7 @@ from msgspec.structs import asdict, replace
 
 from rostra.common.access.proto import question_to_proto, verdict_from_proto
 from rostra.common.access.questions import Question, Verdict
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import (
     AccessKind,
     AccessRecord,
@@ -39,7 +40,6 @@ from rostra.common.model.proto_access import (
 from rostra.common.role_clients.access_replication import AccessReplicationClient
 from rostra.common.role_clients.calls import Repeat, ServerClient
 from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, blocking_s, options_to_proto, result_from
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import Unsupported
 from rostra.v1 import acl_pb2
 from rostra.v1.acl_pb2_grpc import AclServiceStub

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 
 from msgspec import Struct
 
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import AccessKind, Copied, Policy, Replication, Role, Token
 from rostra.common.model.proto_access import access_kind_from_proto, access_record_from_proto
 from rostra.common.role_clients.calls import ServerClient
-from rostra.common.rpc.time_slices import in_slices
 from rostra.v1 import acl_replication_pb2
 from rostra.v1.acl_replication_pb2_grpc import AclReplicationServiceStub
 

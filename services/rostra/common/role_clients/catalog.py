@@ -9,6 +9,7 @@ from typing import Final, Generic, TypeVar
 from msgspec import Struct
 
 from rostra.common.access.operations import GossipOperation
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.autopilot import AutopilotChange, AutopilotState
 from rostra.common.model.catalog import (
     CoordinateUpdate,
@@ -32,7 +33,6 @@ from rostra.common.model.proto import (
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.calls import Repeat, ServerClient
 from rostra.common.role_clients.gossip import KEYS_TIMEOUT_S, KeyAction, KeyChange
-from rostra.common.rpc.time_slices import in_slices
 from rostra.v1 import catalog_pb2, common_pb2, consensus_pb2, gossip_pb2, raft_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 

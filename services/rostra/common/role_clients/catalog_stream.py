@@ -17,6 +17,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.access.modes import AccessMode
+from rostra.common.loop.time_slices import CHECK_EVERY, in_slices
 from rostra.common.model.authors import AGENT, encode_author
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import LARGE_LEVEL, EncodedCommand, check_size, encode_command
@@ -52,7 +53,6 @@ from rostra.common.rpc.caller import IS_SYNC
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_detail
-from rostra.common.rpc.time_slices import CHECK_EVERY, in_slices
 from rostra.errors import Unavailable, Unsupported
 from rostra.v1 import catalog_stream_pb2, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub

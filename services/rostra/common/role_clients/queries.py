@@ -7,6 +7,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.proto import instance_from_proto
 from rostra.common.model.proto_queries import query_from_proto, query_to_proto
@@ -14,7 +15,6 @@ from rostra.common.model.queries import PreparedQuery
 from rostra.common.role_clients.calls import Repeat, ServerClient
 from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, blocking_s, options_to_proto, result_from
 from rostra.common.rpc.hold_time import call_limit_s
-from rostra.common.rpc.time_slices import in_slices
 from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 

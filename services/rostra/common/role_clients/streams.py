@@ -13,9 +13,9 @@ import grpc
 from google.protobuf.message import Message
 from grpc import aio
 
+from rostra.common.loop.timeouts import timeout_in_steps
 from rostra.common.rpc.hello import check_hello, describe
 from rostra.common.rpc.status import error_from_rpc, readable
-from rostra.common.rpc.timeouts import timeout_in_steps
 from rostra.errors import RostraError, Unavailable
 from rostra.v1 import common_pb2
 

@@ -17,12 +17,12 @@ from grpc import aio
 from msgspec import Struct
 from prometheus_client import Counter, Gauge, Histogram
 
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.long_calls import LONG_CALLS, USUAL_BYTES, can_block, is_blocking
 from rostra.common.rpc.request_fields import request_field
 from rostra.common.rpc.request_lists import count_lists, has_counted_lists
 from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, drop_tracebacks, end_call, grpc_status
-from rostra.common.rpc.time_slices import begin_request
 from rostra.common.tracing.steps import STEP, begin, kind_of
 from rostra.errors import BadRequest, PermissionDenied, RostraError, Unsupported
 

@@ -13,8 +13,8 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar
 import msgspec
 from google.protobuf.message import Message
 
+from rostra.common.loop.time_slices import TimeSlice, in_slices
 from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES
-from rostra.common.rpc.time_slices import TimeSlice, in_slices
 from rostra.errors import BadRequest, Unsupported
 
 PAGE_BYTES: Final = 128 * 1024

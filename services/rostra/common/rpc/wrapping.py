@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import grpc
 
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.handlers import abort
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.errors import RostraError
 
 _END: Final = object()

@@ -6,8 +6,8 @@ import math
 import time
 from typing import Final
 
-from rostra.common.durations import format_duration
 from rostra.common.telemetry import troubles
+from rostra.common.text.durations import format_duration
 
 KIND: Final = "clock_off"
 BOUND_S: Final = 10.0

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 from prometheus_client import Counter
 
-from rostra.common.listening import UNIX
+from rostra.common.net.listening import UNIX
 from rostra.common.part import Part
 from rostra.common.telemetry.consul_names import Labels, MetricKind, Reading, readings
 

@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Struct
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.secret import SECRET, is_secret
+from rostra.common.text.durations import parse_duration
 from rostra.common.watches.types import Watched, view_of
 from rostra.errors import BadRequest
 from rostra.hidden import shown_url

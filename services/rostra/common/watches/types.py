@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 from urllib.parse import quote
 
-from rostra.common.typed_text import as_written
+from rostra.common.text.typed_text import as_written
 from rostra.errors import BadRequest
 
 View: TypeAlias = tuple[str, Mapping[str, str | Sequence[str]]]

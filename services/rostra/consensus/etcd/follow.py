@@ -15,8 +15,8 @@ import uuid
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from rostra.common.loop.back_off import BackOff
 from rostra.common.model.cluster_ids import as_renamed
-from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd.access import Access, Changes
 from rostra.consensus.etcd.bootstrap import create_request, name_request

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 from google.protobuf.message import Message
 from grpc import aio
 
-from rostra.common.rpc.back_off import BackOff
+from rostra.common.loop.back_off import BackOff
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd import methods
 from rostra.consensus.etcd.failures import Declined, Failure, Finding, Forbidden, OutOfSpace

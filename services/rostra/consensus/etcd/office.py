@@ -16,7 +16,7 @@ import random
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from rostra.common.rpc.back_off import BackOff
+from rostra.common.loop.back_off import BackOff
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.failures import Forbidden, OutOfSpace
 from rostra.consensus.etcd.follow import Follower

@@ -12,9 +12,9 @@ from typing import Any, Final, Protocol
 from grpc import aio
 from prometheus_client import Counter
 
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.role_clients.streams import BidiStream, Request, Response
 from rostra.common.rpc.status import error_from_detail
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.consensus.core.messages import Message
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.peers.wire import MAX_BATCH_BYTES, message_to_proto, size_of

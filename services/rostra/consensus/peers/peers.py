@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from grpc import aio
 
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.channels import Connector, MetadataChannel

@@ -26,8 +26,8 @@ from typing import Final
 import msgspec
 from grpc import aio
 
-from rostra.common.disk_threads import on_disk
-from rostra.common.durable import replace_file
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.files.durable import replace_file
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import Member, PeerId, Suffrage

@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.addresses import host_port
 from rostra.common.model.members import Member
 from rostra.common.model.servers import CLUSTER_TAG, DEV_JOIN_TAG, server_address

@@ -13,8 +13,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.common.beats import next_beat
 from rostra.common.hints import Hint
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import server_address
 from rostra.common.role_clients.gossip import GossipClient

@@ -8,7 +8,7 @@ import zlib
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Protocol
 
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.hello import check_hello, describe, make_hello
 from rostra.common.rpc.status import detail_from_error

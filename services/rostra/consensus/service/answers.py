@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncGenerator, Coroutine
 from typing import Any, Generic, TypeVar
 
-from rostra.common.rpc.stream_tasks import StreamTasks
+from rostra.common.loop.stream_tasks import StreamTasks
 
 T = TypeVar("T")
 

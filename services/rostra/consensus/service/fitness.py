@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final, Protocol
 
 from rostra.common import part
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.consensus.core.model import PeerId

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
-from rostra.common.rpc.deadlines import Deadlines
+from rostra.common.loop.deadlines import Deadlines
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.status import detail_from_error
 from rostra.consensus.core.model import ReadMode

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 
-from rostra.common.beats import next_beat
+from rostra.common.loop.beats import next_beat
 from rostra.common.telemetry import troubles
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.core.quorum import majority

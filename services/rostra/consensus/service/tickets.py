@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from grpc import aio
 
-from rostra.common.rpc.gate import Standing
+from rostra.common.listener.gate import Standing
 from rostra.consensus.core.model import PeerId
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2

@@ -23,7 +23,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from rostra.common.durable import sync_folder
+from rostra.common.files.durable import sync_folder
 from rostra.common.system import sync_data, sync_file
 from rostra.consensus.storage.storage import StorageDamaged
 

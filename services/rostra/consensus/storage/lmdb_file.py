@@ -17,7 +17,7 @@ from typing import Final
 
 import lmdb
 
-from rostra.common.durable import changing_folder
+from rostra.common.files.durable import changing_folder
 from rostra.common.system import sync_file
 
 SPARE_BYTES: Final = 1024**2

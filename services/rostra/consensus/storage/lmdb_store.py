@@ -34,9 +34,9 @@ from typing import Any
 import lmdb
 import msgspec
 
-from rostra.common.durable import make_folder, sync_folder
+from rostra.common.files.durable import make_folder, sync_folder
+from rostra.common.files.locks import Taken, lock_file
 from rostra.common.lmdb_check import DAMAGE
-from rostra.common.locks import Taken, lock_file
 from rostra.consensus.core.model import Entry, EntryKind, HardState, Recovered, SnapshotMeta, Write
 from rostra.consensus.storage.lmdb_file import SPARE_BYTES, LmdbFile, remove_copies
 from rostra.consensus.storage.storage import StorageDamaged, StorageFailed, StorageFull

@@ -16,9 +16,9 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.document import plain_json
-from rostra.common.durable import sync_folder
-from rostra.common.text_files import decode
+from rostra.common.files.durable import sync_folder
+from rostra.common.text.document import plain_json
+from rostra.common.text.text_files import decode
 from rostra.consensus.core.configuration import Configuration, decode_configuration
 from rostra.consensus.core.model import Member, PeerId, Recovered, SnapshotMeta, Suffrage
 from rostra.consensus.storage.disk_store import DiskStore

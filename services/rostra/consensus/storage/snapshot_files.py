@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import Future
 from typing import TypeVar, TypeVarTuple
 
-from rostra.common.disk_threads import DiskThreads
+from rostra.common.files.disk_threads import DiskThreads
 from rostra.consensus.core.model import SnapshotMeta
 from rostra.consensus.storage.snapshots import SnapshotStore, SnapshotWriter
 from rostra.consensus.storage.storage import StorageDamaged, StorageFull

@@ -24,7 +24,7 @@ from typing import BinaryIO, Protocol
 
 import msgspec
 
-from rostra.common.durable import changing_folder, make_folder
+from rostra.common.files.durable import changing_folder, make_folder
 from rostra.common.system import sync_data, sync_file
 from rostra.consensus.core.model import SnapshotMeta
 from rostra.consensus.storage.storage import StorageDamaged

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 
 from rostra.common.dns_config import DnsConfig
-from rostra.common.listening import AS_MADE, Ownership
+from rostra.common.net.listening import AS_MADE, Ownership
 
 
 class DnsSettings(DnsConfig, frozen=True):

@@ -11,10 +11,10 @@ from typing import Final
 
 from prometheus_client import Counter
 
-from rostra.common.http_exchange import Tail
+from rostra.common.net.http_exchange import Tail
 from rostra.common.programs.command import Command, ending
 from rostra.common.programs.look_ups import LookUp
-from rostra.common.typed_text import as_written
+from rostra.common.text.typed_text import as_written
 from rostra.errors import Unavailable
 from rostra.hidden import without_credentials
 

@@ -17,9 +17,9 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE
+from rostra.common.text.durations import parse_duration
 from rostra.gossip.serf.lamport import LamportClock
 from rostra.gossip.swim.membership import Node, NodeState
 from rostra.gossip.swim.timing import Timing

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from rostra.common.model.members import MemberStatus
-from rostra.common.patterns import MAX_SIZE, PatternError, compile_pattern
+from rostra.common.text.patterns import MAX_SIZE, PatternError, compile_pattern
 from rostra.gossip.serf.key_queries import KeyOperation, apply_key_request
 from rostra.gossip.serf.members import SerfMembers
 from rostra.gossip.serf.queries import RESPONSE_BYTES

@@ -14,12 +14,12 @@ from typing import Any, Final
 
 from msgspec import Struct, field
 
-from rostra.common.client_tls import OwnTls, accept_old_services, client_context
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
 from rostra.common.model.runners import NOT_ALLOWED
 from rostra.common.model.virtual_nodes import LOOPBACK, is_loopback
-from rostra.common.name_lookup import NameLookup
+from rostra.common.net.client_tls import OwnTls, accept_old_services, client_context
+from rostra.common.net.name_lookup import NameLookup
 from rostra.connecting.rules import in_order
 from rostra.connecting.streams import Streams, race
 

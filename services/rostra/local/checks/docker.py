@@ -11,8 +11,8 @@ import struct
 from typing import Final
 from urllib.parse import quote
 
-from rostra.common.http_exchange import ExchangeError, Tail
 from rostra.common.model.catalog import CheckDefinition
+from rostra.common.net.http_exchange import ExchangeError, Tail
 from rostra.local.checks.dialing import Dialer, DialError, reason
 from rostra.local.checks.docker_engine import DockerEngine
 from rostra.local.checks.outcome import SCRIPT_TIMEOUT_S, Outcome, critical

@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from rostra.common.client_tls import client_context
-from rostra.common.disk_threads import on_disk
-from rostra.common.http_exchange import Response, Tail, exchange, request_bytes
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.net.client_tls import client_context
+from rostra.common.net.http_exchange import Response, Tail, exchange, request_bytes
 from rostra.connecting.streams import Streams
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
 

@@ -14,8 +14,8 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import SplitResult, unquote, urljoin, urlsplit
 
-from rostra.common.http_exchange import FRAMING, REDIRECTS, ExchangeError, NotHttp, Response, Tail, exchange, request_bytes
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
+from rostra.common.net.http_exchange import FRAMING, REDIRECTS, ExchangeError, NotHttp, Response, Tail, exchange, request_bytes
 from rostra.hidden import shown_url
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical

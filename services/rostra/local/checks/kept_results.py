@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from rostra.common.late_writes import Schedule, at_once
+from rostra.common.files.late_writes import Schedule, at_once
 from rostra.common.model.catalog import Check, HealthStatus
 from rostra.local.ttl_states import TtlStates
 

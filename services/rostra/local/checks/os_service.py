@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from rostra.common.http_exchange import Tail
 from rostra.common.model.catalog import CheckDefinition
+from rostra.common.net.http_exchange import Tail
 from rostra.common.programs.command import Command
-from rostra.common.typed_text import as_written
+from rostra.common.text.typed_text import as_written
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
 
 COMMAND: Final = ("systemctl", "is-active", "--")

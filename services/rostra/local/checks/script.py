@@ -8,12 +8,12 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from rostra.common.disk_threads import on_disk
-from rostra.common.durations import format_duration
-from rostra.common.http_exchange import Tail
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
+from rostra.common.net.http_exchange import Tail
 from rostra.common.programs.command import Command
-from rostra.common.typed_text import as_written
+from rostra.common.text.durations import format_duration
+from rostra.common.text.typed_text import as_written
 from rostra.local.checks.dialing import reason
 from rostra.local.checks.outcome import SCRIPT_TIMEOUT_S, Outcome, critical
 

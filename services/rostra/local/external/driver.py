@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import Struct
 from prometheus_client import Gauge
 
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.runners import NOT_RUN, RUNNER_CHECK, RUNNER_CHECK_NAME, RUNNER_SERVICE, RUNNERS
@@ -20,7 +21,6 @@ from rostra.common.model.topics import NODES, Topic, TopicKind, node_key
 from rostra.common.model.virtual_nodes import is_virtual
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.rpc.caller import acting_for
-from rostra.common.rpc.time_slices import in_slices
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError, UnknownToken
 from rostra.local.checks.dialing import Dialer, is_this_host

@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final
 
+from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.catalog import Service, ServiceSummary
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import SERVICES
 from rostra.common.rpc.caller import acting_for
-from rostra.common.rpc.time_slices import TimeSlice
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError
 from rostra.local.sources.container_instances import GUESSED
@@ -25,8 +25,8 @@ from rostra.local.sources.container_pools import Census, label_name
 from rostra.local.sources.container_references import defined_in, references
 from rostra.local.sources.container_routes import BY_NAME, LABEL, normal_name
 from rostra.local.sources.feed import RETRY_S, Group, printable
-from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader, Reading
+from rostra.views.streams.activity import IS_BACKGROUND
 
 log = logging.getLogger("rostra.local")
 

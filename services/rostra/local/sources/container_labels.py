@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.addresses import host_port
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
+from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
 from rostra.local.sources.container_answers import Config
 

@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from rostra.common.http_exchange import Tail
+from rostra.common.net.http_exchange import Tail
 from rostra.local.checks.docker_engine import DockerEngine
 from rostra.local.sources.container_answers import ALIVE, Container, Image, NetworkDetails, Surroundings
 from rostra.local.sources.container_routes import Routes

@@ -15,8 +15,8 @@ from urllib.parse import quote
 import msgspec
 from msgspec.structs import replace
 
-from rostra.common.http_exchange import ExchangeError, Tail
 from rostra.common.model.catalog import HealthStatus
+from rostra.common.net.http_exchange import ExchangeError, Tail
 from rostra.local.checks.dialing import DialError, reason
 from rostra.local.checks.docker_engine import DockerEngine, Lines
 from rostra.local.records import STATED

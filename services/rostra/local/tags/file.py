@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from rostra.common.late_writes import Schedule, at_once
+from rostra.common.files.late_writes import Schedule, at_once
 from rostra.local.tags.overrides import Deliveries
 
 log = logging.getLogger("rostra.local")

@@ -18,7 +18,7 @@ from rostra.common.telemetry.dns_names import as_text
 from rostra.errors import RostraError, Unavailable, UnknownToken
 from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, OwnTokens
-from rostra.views.callers import EVERYBODY, UNREACHABLE, Callers
+from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
 
 TROUBLE: Final = "token_gone"
 LOOK_S: Final = 10.0

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from typing import Final, NamedTuple
 
-from rostra.common.http_exchange import Tail
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
+from rostra.common.net.http_exchange import Tail
 from rostra.common.programs.command import Command, ending
-from rostra.common.typed_text import as_written
+from rostra.common.text.typed_text import as_written
 from rostra.common.watches.follower import INDEX_VARIABLE
 from rostra.common.watches.plans import HttpHandler, Plan
 from rostra.local.checks.dialing import Dialer

@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 
 from prometheus_client import Counter, Gauge
 
-from rostra.common.http_exchange import ExchangeError, Response, Tail, exchange, request_bytes
+from rostra.common.net.http_exchange import ExchangeError, Response, Tail, exchange, request_bytes
 from rostra.common.part import Part
 from rostra.common.telemetry import troubles
 from rostra.common.watches.follower import NO_TOKEN, Follower, is_emptied

@@ -19,12 +19,12 @@ from msgspec import Struct
 from rostra.common.access.caller import Caller, ReportingCaller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import Predicate, Schema, compile_filter
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.proto import instance_to_proto
 from rostra.common.model.topics import Entry, Topic, TopicKind
 from rostra.common.rpc.pages import Page
-from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.errors import BadRequest
 from rostra.v1 import catalog_pb2
 from rostra.v1.common_pb2 import ReadMeta

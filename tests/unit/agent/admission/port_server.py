@@ -11,12 +11,12 @@ from rostra.agent.admission import port
 from rostra.agent.admission.exchange import Answer, Renew, Request, ask
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.office import Office
-from rostra.agent.config import load
 from rostra.agent.tls.authority import KeyPair
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.contexts import server_context
-from rostra.common.client_tls import client_context
+from rostra.common.net.client_tls import client_context
+from rostra.config import load
 from tests.support.ports import free_port
 
 NAMES = CertificateNames.of("dc1", "consul")

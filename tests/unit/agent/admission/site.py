@@ -20,15 +20,15 @@ from rostra.agent.admission.office import Office
 from rostra.agent.admission.port import AdmissionPort
 from rostra.agent.admission.reporter import Reporter
 from rostra.agent.compose.admission import admission_settings
-from rostra.agent.config import load
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.contexts import server_context
 from rostra.agent.tls.material import utc_now
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
 from rostra.common.model.access import Invitation
 from rostra.common.role_clients.secrets import SecretsClient
+from rostra.config import load
 from tests.support.ports import free_port
 
 from ...catalog.acl.acl_catalog import check_rules, start

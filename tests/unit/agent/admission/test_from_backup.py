@@ -8,13 +8,13 @@ import pytest
 
 from rostra.agent.admission.from_backup import secrets_in_backup, waiting_backup
 from rostra.agent.admission.keys import new_authority
-from rostra.agent.config import Loaded, load
 from rostra.agent.tls.authority import fingerprint
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.core.state import CatalogState
 from rostra.common.admission.folder import AdmissionFolder, Papers
 from rostra.common.backup.seal import new_key, seal
 from rostra.common.model.admission import Heritage
+from rostra.config import Loaded, load
 from rostra.errors import RostraError
 
 AUTHORITY = new_authority()

@@ -17,7 +17,6 @@ from msgspec.structs import replace
 
 from rostra.agent.admission.exchange import MAX_LINE_BYTES, Answer
 from rostra.agent.admission.keys import MAX_FORMER, NodeKeys, certify_member, new_authority, with_new_authority
-from rostra.agent.config import load
 from rostra.agent.tls.authority import fingerprint, has_same_terms, make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.expiry_watch import ExpiryWatch
@@ -26,6 +25,7 @@ from rostra.agent.tls.material import utc_now
 from rostra.catalog.admission.steps import MAX_KEYS
 from rostra.common.model.admission import Heritage, fingerprint_of
 from rostra.common.model.members import Member, MemberStatus
+from rostra.config import load
 from rostra.errors import RostraError
 from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.verdicts import of_certificates

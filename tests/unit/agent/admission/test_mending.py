@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from rostra.agent.admission import mending, reporter
 from rostra.agent.admission.entry import enter, new_heritage
 from rostra.agent.admission.exchange import Renew, ask
-from rostra.agent.config import load
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.catalog.admission import admissions
@@ -21,6 +20,7 @@ from rostra.catalog.admission import secrets as keeper
 from rostra.common import private_keys
 from rostra.common.admission.node_key import read_node_key
 from rostra.common.role_clients.secrets import SecretKind
+from rostra.config import load
 from rostra.errors import RostraError, Unavailable
 from tests.process.tls.pki import Pki
 from tests.support.damage import DAMAGES

@@ -15,12 +15,12 @@ from rostra.agent.admission.exchange import Admit, Answer, Request, ShowAuthorit
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
 from rostra.agent.admission.newcomer import Newcomer
 from rostra.agent.admission.port import AdmissionPort
-from rostra.agent.config import load
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.contexts import server_context
 from rostra.common.admission.invitation import Invite
 from rostra.common.model.admission import fingerprint_of
+from rostra.config import load
 from rostra.errors import RostraError
 from tests.support.ports import free_port
 

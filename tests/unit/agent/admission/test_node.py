@@ -23,9 +23,9 @@ from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
 from rostra.common.admission.invitation import read_invitation
-from rostra.common.client_tls import client_context
 from rostra.common.model.admission import MAX_FORMER
 from rostra.common.model.catalog import Node, Registration
+from rostra.common.net.client_tls import client_context
 from rostra.common.role_clients.secrets import SecretKind
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 from tests.support.waiting import until

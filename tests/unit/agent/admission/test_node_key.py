@@ -16,15 +16,15 @@ from rostra.agent.admission.exchange import Renew, ask
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.siblings import Siblings
-from rostra.agent.config import load
 from rostra.agent.node.relay import Relay
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
 from rostra.common.admission.node_key import node_id_of, read_node_key, token_of
-from rostra.common.client_tls import client_context
 from rostra.common.model.identity import Identity
+from rostra.common.net.client_tls import client_context
 from rostra.common.role_clients.secrets import SecretKind
+from rostra.config import load
 from rostra.errors import ConfigError, PermissionDenied, RostraError
 from rostra.v1.processes_pb2 import NodeProcess
 from tests.support.builders import own_process

@@ -18,11 +18,11 @@ from rostra.agent.admission.exchange import MAX_LINE_BYTES, Admit, ShowAuthority
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import new_authority
 from rostra.agent.admission.newcomer import Newcomer
-from rostra.agent.config import load
 from rostra.agent.tls.authority import fingerprint, make_certificate
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.material import utc_now
 from rostra.common.admission.invitation import Invite
+from rostra.config import load
 from rostra.errors import PermissionDenied, RostraError
 from tests.support.waiting import until
 

@@ -17,8 +17,8 @@ from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
 from rostra.common.admission.invitation import read_invitation
-from rostra.common.client_tls import client_context
 from rostra.common.model.access import Invitation
+from rostra.common.net.client_tls import client_context
 from rostra.errors import Unavailable
 
 from ...catalog.conftest import stop

@@ -12,9 +12,9 @@ from rostra.agent.admission.exchange import Renew, ask
 from rostra.agent.admission.keys import NodeKeys
 from rostra.agent.admission.proof import signed
 from rostra.agent.admission.servers import admission_addresses
-from rostra.agent.config import load
 from rostra.agent.tls.material import utc_now
-from rostra.common.client_tls import client_context
+from rostra.common.net.client_tls import client_context
+from rostra.config import load
 from rostra.errors import ConfigError
 
 from .site import NAMES, new_file, site_in

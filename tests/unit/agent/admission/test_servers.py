@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from rostra.agent.admission.servers import admission_addresses
-from rostra.agent.config import load
+from rostra.config import load
 
 
 async def test_every_host_to_join_is_named_once_with_the_own_admission_port_and_looked_up_anew(tmp_path: Path) -> None:

@@ -14,11 +14,11 @@ from msgspec.structs import replace
 
 from rostra.agent import compose as builders
 from rostra.agent.compose.composition import compose
-from rostra.agent.config import load
-from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.workers import PRELOADING, WORKER_VARIABLE
 from rostra.common.model.identity import Identity
 from rostra.common.telemetry import logs
+from rostra.config import load
+from rostra.config.values import ALL_ROLES
 from tests.support.builders import context_for
 
 IDENTITY = Identity("n1", "aaaaaaaa-0000-4000-8000-000000000001", "dc1", "127.0.0.1", server=True)

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from rostra.agent.compose.etcd import FORMER, FormerLog, _read_password, _read_pems
-from rostra.agent.config.settings import Etcd
+from rostra.config.settings import Etcd
 from rostra.errors import ConfigError, RostraError
 from rostra.etcd.wire_pb2 import KeyValue, RangeRequest, RangeResponse
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.compose.gossip import pool_configs
-from rostra.agent.config.load import load
 from rostra.common.backup.schedule import OUTDATED, BackupReport, report_in
 from rostra.common.model.identity import Identity
+from rostra.config.load import load
 from rostra.gossip.pool import PoolConfig
 from rostra.gossip.swim.timing import LAN, WAN
 from rostra.gossip.wire.address import Address

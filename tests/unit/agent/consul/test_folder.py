@@ -12,15 +12,15 @@ from typing import Any
 
 import pytest
 
-from rostra.agent.config import load
 from rostra.agent.consul import files
 from rostra.agent.consul.give_back import give_back
 from rostra.agent.consul.registrations import Registrations
 from rostra.agent.consul.take_over import RECEIPT, take_over
 from rostra.agent.folder import DataFolder
+from rostra.common.files.shared_folder import OWN, own_folder
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service, Weights
 from rostra.common.model.topics import node_check_key, node_service_key
-from rostra.common.shared_folder import OWN, own_folder
+from rostra.config import load
 from rostra.errors import RostraError
 from rostra.gossip.storage import PoolStorage
 from rostra.local.records import Registered

@@ -15,20 +15,20 @@ import pytest
 from grpc import aio
 from prometheus_client import REGISTRY
 
-from rostra.agent.config.settings import TlsSettings
 from rostra.agent.doors.member_check import MemberCheck
 from rostra.agent.tls.authority import KeyPair, certify, key_digest, make_authority, make_key, public_part, read_public_key
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.credentials import server_credentials
 from rostra.agent.tls.material import utc_now
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
+from rostra.common.listener.doors import Door
+from rostra.common.listener.who_may_call import Listener
 from rostra.common.model.access import AccessKind, AdmitNode, Membership, NodeIdentity, RemoveAccess, Token
 from rostra.common.model.admission import LINK_HOST, NODE_URI, node_accessor
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.status import error_from_rpc
-from rostra.common.rpc.who_may_call import Listener
+from rostra.config.settings import TlsSettings
 from rostra.errors import NoLeader, NoServers, PermissionDenied, RostraError, Unsupported
 from tests.support.ports import Ports
 

@@ -3,11 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.config import load
 from rostra.agent.layout import identity_rules as rules
 from rostra.agent.layout.identity_rules import Address, Decision, NodeFacts, Setup, Survey
 from rostra.agent.layout.identity_search import setup_of
 from rostra.common.model.identity import Identity
+from rostra.config import load
 
 SERVER = Identity("s1", "id-1", "dc1", "10.0.0.1", server=True)
 OWN = NodeFacts(SERVER, cluster="ours")

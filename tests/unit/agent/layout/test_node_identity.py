@@ -7,8 +7,6 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from rostra.agent.config import load
-from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.agent.layout.identity import NodeIdentity
 from rostra.agent.layout.identity_rules import FORGOTTEN_S, RESTART_S, STALE_NAME_S, WAIT_S, NodeFacts
 from rostra.agent.layout.identity_search import setup_of
@@ -19,6 +17,8 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.rpc.health import HealthCheckResponse
 from rostra.common.telemetry import troubles
+from rostra.config import load
+from rostra.config.addresses.machine import InterfaceAddress, Machine
 from rostra.errors import Conflict, RostraError, Unavailable
 from rostra.v1.gossip_pb2 import GetStatusResponse, ListMembersResponse
 from rostra.v1.processes_pb2 import GetListResponse, ReportResponse

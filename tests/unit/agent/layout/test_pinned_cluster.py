@@ -4,14 +4,14 @@ import pytest
 from grpc import aio
 
 from rostra.agent.compose.gossip import pool_configs
-from rostra.agent.config import load
 from rostra.agent.layout.wrong_flags import WrongFlag
+from rostra.common.listener.addressee import Addressee, Recipient
+from rostra.common.listener.doors import Door
 from rostra.common.model.identity import Identity
-from rostra.common.rpc.addressee import Addressee, Recipient
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import is_serving
 from rostra.common.telemetry import troubles
+from rostra.config import load
 from rostra.errors import RostraError
 from rostra.gossip.pool import Pool
 from rostra.gossip.storage import KnownPeers, PoolStorage

@@ -5,10 +5,10 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from rostra.agent.config import load
 from rostra.agent.layout.identity_rules import NodeFacts
 from rostra.agent.layout.identity_search import stored_facts
 from rostra.common.model.identity import Identity
+from rostra.config import load
 
 NODE = Identity("n1", "the-id", "dc1", "10.0.0.1")
 FACTS = NodeFacts(NODE, has_log=True)

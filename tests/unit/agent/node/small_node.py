@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
-from rostra.agent.config import load
 from rostra.agent.node.link import Link
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
@@ -15,6 +14,7 @@ from rostra.agent.node.relay import Relay
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.config import load
 from rostra.errors import BadRequest
 from rostra.v1 import processes_pb2_grpc
 from tests.support.builders import own_process

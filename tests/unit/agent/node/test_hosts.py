@@ -9,7 +9,6 @@ from contextlib import asynccontextmanager
 import pytest
 
 from rostra.agent.compose.gossip import gossip_tags
-from rostra.agent.config import load
 from rostra.agent.node.hosts import Host, Hosts
 from rostra.agent.node.link import Link
 from rostra.agent.node.relay import Relay
@@ -22,6 +21,7 @@ from rostra.common.model.troubles import KINDS, troubles_in
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.telemetry import troubles
+from rostra.config import load
 from rostra.gossip.wire.tags import encode_tags
 from rostra.v1.processes_pb2 import NodeProcess
 from rostra.v1.processes_pb2_grpc import add_ProcessServiceServicer_to_server

@@ -29,7 +29,7 @@ ASKS = (
 @pytest.fixture(autouse=True)
 def slices_never_end(monkeypatch):
     for clock in ("perf_counter", "thread_time"):
-        monkeypatch.setattr(f"rostra.common.rpc.time_slices.{clock}", lambda: 0.0)
+        monkeypatch.setattr(f"rostra.common.loop.time_slices.{clock}", lambda: 0.0)
 
 
 def assert_right(site, ask, who, found):

@@ -13,9 +13,9 @@ import httptools
 
 from rostra.agent import compose as builders
 from rostra.agent.compose.composition import compose
-from rostra.agent.config import load
 from rostra.agent.folder import DataFolder
 from rostra.common.model.identity import Identity
+from rostra.config import load
 from rostra.gateway.server.at_once import AtOnce
 from rostra.gateway.server.cycle import Cycle
 from rostra.gateway.server.last_responses import LastResponses
@@ -137,7 +137,8 @@ class LiveNode:
 
 @asynccontextmanager
 async def live_node(layout, monkeypatch):
-    for name, value in {"hints.RETRY_S": 0.01, "hints.HANDSHAKE_S": 30.0, "port_budgets.BUDGETS": {}, "rpc.doors.STOP_GRACE_S": 0}.items():
+    patches = {"hints.RETRY_S": 0.01, "hints.HANDSHAKE_S": 30.0, "net.port_budgets.BUDGETS": {}, "listener.doors.STOP_GRACE_S": 0}
+    for name, value in patches.items():
         monkeypatch.setattr(f"rostra.common.{name}", value)
     async with AsyncExitStack() as stack:
         # /tmp is short enough for sockets. A stopped role does not wait for its disk threads, which may still write a file.

@@ -15,13 +15,13 @@ from msgspec.structs import replace
 
 from rostra.agent import compose as builders
 from rostra.agent.compose.colocated import Colocated
-from rostra.agent.config import load
-from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, Policy, SetAccess, Token
 from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.config import load
+from rostra.config.addresses.machine import InterfaceAddress, Machine
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
-from rostra.views.upstreams import FixedUpstreams, Upstream
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from tests.support.builders import context_for, control_for
 from tests.support.waiting import until
 from tests.unit.catalog.fake_consensus_servicer import IDENTITY, FakeConsensus

@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
+from rostra.common.listener.rates import RateSettings
 from rostra.common.model.access import AccessKind, RemoveAccess
-from rostra.common.rpc.rates import RateSettings
 from rostra.gateway.api.base.rights import On
 from rostra.gateway.server.guard import DECIDED_LATER
 from tests.support.virtual_time import in_virtual_time
@@ -35,7 +35,7 @@ REFUSED = ["X-Consul-Namespace: x\r\n", "Origin: http://evil.example\r\nAccept-L
 @pytest.fixture(autouse=True)
 def slices_never_end(monkeypatch):
     for clock in ("perf_counter", "thread_time"):
-        monkeypatch.setattr(f"rostra.common.rpc.time_slices.{clock}", lambda: 0.0)
+        monkeypatch.setattr(f"rostra.common.loop.time_slices.{clock}", lambda: 0.0)
 
 
 @asynccontextmanager

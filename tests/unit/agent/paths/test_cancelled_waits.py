@@ -5,7 +5,7 @@ import gc
 import weakref
 
 from rostra.common.model.topics import NODES
-from rostra.views.limited_reader import LimitedReader
+from rostra.views.access.limited_reader import LimitedReader
 from tests.support.virtual_time import in_virtual_time
 
 from .expectations import SMALL, at_follower

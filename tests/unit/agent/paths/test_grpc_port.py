@@ -23,7 +23,7 @@ from rostra.gateway.grpc_port.view_reads import WATCH
 from rostra.v1.catalog_pb2 import ListServiceInstancesRequest, WatchServiceInstancesRequest
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 from rostra.v1.common_pb2 import CONSISTENCY_STALE
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
 from rostra.views.instances import selected
 from tests.support.virtual_time import in_virtual_time
 

@@ -175,7 +175,7 @@ async def test_grpc_methods(tmp_path, read):
 @in_virtual_time
 async def test_repeated_grpc_lists_from_cached_fragments(tmp_path, monkeypatch, at_once):
     monkeypatch.setattr("rostra.catalog.store.topic_walks.AT_ONCE", at_once)
-    monkeypatch.setattr("rostra.catalog.driver.listing.BLOCK_RECORDS", 4)
+    monkeypatch.setattr("rostra.catalog.topics.listing.BLOCK_RECORDS", 4)
     monkeypatch.setattr("rostra.common.rpc.pages.PAGE_BYTES", 1000)
     asks = [in_order_of(readers.pages, each) for each in ASKS if each.kind in ("instances", "nodes", "checks")]
     async with at_follower(tmp_path, SMALL) as site:

@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from rostra.agent.config.settings import Tls, TlsSettings
 from rostra.agent.tls.authority import KeyPair, make_authority, make_certificate
 from rostra.agent.tls.material import utc_now
+from rostra.config.settings import Tls, TlsSettings
 
 NOTHING = TlsSettings(ca_file="", ca_path="", cert_file="", key_file="", tls_min_version="tlsv1_2", verify_incoming=False)
 

@@ -13,13 +13,13 @@ import pytest
 from grpc import aio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from rostra.agent.config.settings import Tls
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames, SecureConnector
 from rostra.agent.tls.credentials import server_credentials
+from rostra.common.listener.doors import Door
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
+from rostra.config.settings import Tls
 from tests.support.ports import free_port
 from tests.support.waiting import until
 

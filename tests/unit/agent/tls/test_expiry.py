@@ -14,12 +14,12 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from prometheus_client import REGISTRY
 
-from rostra.agent.config.settings import Tls
 from rostra.agent.tls.authority import KeyPair, make_authority
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tls.material import etcd_lifetimes, utc_now
 from rostra.common.telemetry.certificate_tags import Ending, endings_in
+from rostra.config.settings import Tls
 from rostra.errors import Unavailable
 
 from .pki import Pki, only

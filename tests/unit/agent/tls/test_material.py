@@ -15,10 +15,10 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat, load_pem_private_key
 
-from rostra.agent.config.settings import TlsSettings
 from rostra.agent.tls.authority import has_issued
 from rostra.agent.tls.certificates import Certificates, ProcessCertificates
 from rostra.agent.tls.material import read_material, utc_now
+from rostra.config.settings import TlsSettings
 from rostra.errors import ConfigError
 
 from .pki import Pki, for_servers_only, only

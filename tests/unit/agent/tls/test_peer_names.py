@@ -8,17 +8,17 @@ from typing import Any
 import grpc
 import pytest
 
-from rostra.agent.config.settings import Tls, TlsSettings
 from rostra.agent.tls.authority import KeyPair, make_authority, make_certificate
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.credentials import server_credentials
 from rostra.agent.tls.material import utc_now
 from rostra.agent.tls.peer_names import PeerNames
+from rostra.common.listener.doors import Door
+from rostra.common.listener.who_may_call import Peer
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.who_may_call import Peer
+from rostra.config.settings import Tls, TlsSettings
 from tests.support.ports import Ports
 
 AUTHORITY = make_authority(utc_now(), 100)

@@ -10,7 +10,7 @@ from typing import Any, cast
 from rostra.agent.upstream.datacenters import POLL_S, DatacenterViews
 from rostra.common.model.servers import Datacenter
 from rostra.errors import NoServers
-from rostra.views.activity import IS_BACKGROUND
+from rostra.views.streams.activity import IS_BACKGROUND
 from tests.support.virtual_time import in_virtual_time
 
 OWN, FAR, NEW = Datacenter("dc1"), Datacenter("Far", ("10.0.0.2:8300",)), Datacenter("new", ("10.0.0.3:8300",))

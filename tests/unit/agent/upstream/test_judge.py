@@ -17,12 +17,12 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import BadRequest, NoServers, PermissionDenied
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc
-from rostra.views.callers import Callers
+from rostra.views.access.callers import Callers
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.servers import Servers
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.unit.catalog.conftest import World, stop
 from tests.unit.catalog.guarded import settings, start, token
-from tests.unit.views.known_tokens import KnownTokens
+from tests.unit.views.access.known_tokens import KnownTokens
 from tests.unit.views.moving_views import Views
 
 LIST, INSTALL, USE, REMOVE, FORCE_LEAVE = GossipOperation

@@ -12,9 +12,9 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.telemetry import troubles
 from rostra.errors import NotServed, Unavailable
-from rostra.views.failover import Reason
-from rostra.views.home import Home
-from rostra.views.upstreams import Upstream
+from rostra.views.failover.core import Reason
+from rostra.views.failover.home import Home
+from rostra.views.failover.upstreams import Upstream
 from tests.support.virtual_time import in_virtual_time
 
 

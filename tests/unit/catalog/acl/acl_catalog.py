@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.catalog.admission.admissions import AdmissionSettings
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import MANAGEMENT_POLICY, Token
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.rpc.inprocess import InProcessChannel

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from rostra.catalog.admission.admissions import Admissions
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.model.access import AccessKind, Invitation, Token
 from rostra.common.model.admission import node_accessor

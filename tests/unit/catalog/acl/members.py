@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.catalog import Node, Registration, Service
 from rostra.common.model.members import Member
 from rostra.v1 import consensus_pb2

@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import pytest
 
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import (
     ANONYMOUS_TOKEN,
     MANAGEMENT_POLICY,

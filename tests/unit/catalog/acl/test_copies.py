@@ -12,7 +12,7 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog.acl.copies import COPIED, missing, to_remove, to_write
-from rostra.catalog.serving.access_control import AccessSettings, ReplicaSettings
+from rostra.catalog.authorization.access_control import AccessSettings, ReplicaSettings
 from rostra.catalog.store.access_tables import access_key, kind_of
 from rostra.common.access.rules import read_rules
 from rostra.common.model.access import (

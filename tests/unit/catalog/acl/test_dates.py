@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.acl.expired_tokens import CONFIRM_S, RemovalDate
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import AccessKind, SetAccess, Token
 from rostra.common.model.admission import Heritage
 from rostra.common.model.commands import level_of

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from rostra.catalog.acl.first_token import next_first_token
 from rostra.catalog.acl.leader import AccessLeader
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.admission.cluster_file import FirstTokens
 from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, Invitation, Link, RemoveAccess, Token, digest
 from rostra.errors import PermissionDenied

@@ -12,7 +12,7 @@ from rostra.agent.admission.keys import new_authority
 from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
 from rostra.catalog.admission.reports import Reports
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.admission.invitation import read_invitation
 from rostra.common.model.access import Invitation
 from rostra.common.model.admission import Heritage

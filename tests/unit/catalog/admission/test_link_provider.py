@@ -24,7 +24,7 @@ from rostra.catalog.admission import leases
 from rostra.catalog.admission.edges import SILENT_NS
 from rostra.catalog.admission.holders import access_holders
 from rostra.catalog.admission.roll_call import NEW_LEADER_S
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.access.levels import Level, Resource
 from rostra.common.admission.invitation import read_invitation, read_link_invitation
 from rostra.common.model.access import AdmitNode, Invitation, Link, Membership, NodeIdentity, NoteMember, Policy, SetAccess, Token

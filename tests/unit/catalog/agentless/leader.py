@@ -9,11 +9,11 @@ from typing import Any
 from unittest.mock import patch
 
 from rostra.catalog.agentless.settings import AgentlessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.backup.restore_upload import restore
-from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.store.store import Store
-from rostra.common.disk_threads import on_disk
+from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.rpc.inprocess import InProcessChannel

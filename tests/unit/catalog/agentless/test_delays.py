@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import ServiceIdentity, SetAccess, Token
 from rostra.common.model.catalog import HealthStatus
 from rostra.common.model.virtual_nodes import MAX_CARRIED

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.backup.first_restore import FirstBackup
-from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.common.model.access import BeginAccess, SetAccess, SetSecrets, Token
 from rostra.common.model.consistency import Consistency

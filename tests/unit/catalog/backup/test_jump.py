@@ -16,8 +16,8 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.first_index import MARGIN
 from rostra.common.model.history import Relation
 from rostra.errors import Unavailable, UnknownOutcome, Unsupported
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ...common.backup.consul_files import consuls_file, key
 from ..conftest import IDENTITY, stop

@@ -18,8 +18,8 @@ from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
+from rostra.common.loop import time_slices
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
-from rostra.common.rpc import time_slices
 
 from ..helpers import Book, alive, check, service
 from .instances import CRITICAL, PASSING, WARNING, Fleet

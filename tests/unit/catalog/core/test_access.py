@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rostra.catalog.acl.lists import Filters, list_page
-from rostra.catalog.serving.access_reads import find_record, resolve
+from rostra.catalog.authorization.access_reads import find_record, resolve
 from rostra.common.model.access import (
     ANONYMOUS_TOKEN,
     MANAGEMENT_POLICY,

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rostra.catalog.driver.watched_keys import WatchedKeys
 from rostra.catalog.serving.key_reads import get_keys, list_keys, prefix_index
 from rostra.catalog.store import deletions
+from rostra.catalog.topics.watched_keys import WatchedKeys
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Transaction
 from rostra.common.model.sessions import CreateSession, DestroySession
 from rostra.common.model.topics import key_topic, keys_topic

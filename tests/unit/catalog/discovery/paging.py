@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from google.protobuf import message_factory
 
+from rostra.common.listener.forward import SERVICES
 from rostra.common.model.catalog import Check, Deregistration, Node, Registration, Service
 from rostra.common.rpc.caller import acting_for
-from rostra.common.rpc.forward import SERVICES
 
 from ..guarded import MANAGEMENT
 

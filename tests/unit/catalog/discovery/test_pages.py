@@ -10,13 +10,14 @@ from grpc import aio
 from sortedcontainers import SortedList
 
 from rostra.catalog.discovery import lists, record_lists
-from rostra.catalog.serving.datacenters import DatacenterRouter
+from rostra.catalog.federation.datacenters import DatacenterRouter
 from rostra.catalog.store import topic_walks
+from rostra.common.loop import time_slices
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.sessions import CreateSession, Session
 from rostra.common.role_clients.calls import ServerClient
-from rostra.common.rpc import pages, time_slices
+from rostra.common.rpc import pages
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import Unsupported
 from rostra.v1 import catalog_pb2

@@ -10,16 +10,17 @@ import pytest
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.discovery import forms, record_lists
 from rostra.catalog.discovery.repeated import RepeatedLists
-from rostra.catalog.driver import listing, publisher
-from rostra.catalog.driver.publications import KEEP_S
-from rostra.catalog.driver.topic_parts import encode_entry
 from rostra.catalog.store import topic_walks
+from rostra.catalog.topics import listing, publisher
+from rostra.catalog.topics.publications import KEEP_S
+from rostra.catalog.topics.topic_parts import encode_entry
 from rostra.common.access.caller import ReportingCaller
+from rostra.common.loop import time_slices
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.proto import check_to_proto
 from rostra.common.model.topics import ANY_CHECKS, NODES, Entry
-from rostra.common.rpc import pages, time_slices
+from rostra.common.rpc import pages
 from rostra.common.rpc.fragments import fragment_in_entry, fragment_of
 from rostra.v1 import catalog_pb2
 from rostra.v1.common_pb2 import ReadMeta
@@ -180,7 +181,7 @@ async def test_writes_encode_nothing_for_a_list_and_a_later_watcher_misses_nothi
 
 
 async def test_a_list_is_dropped_when_most_of_it_changes_between_reads(world, monkeypatch):
-    monkeypatch.setattr("rostra.catalog.driver.publications.MAX_PART_ENTRIES", 2)
+    monkeypatch.setattr("rostra.catalog.topics.publications.MAX_PART_ENTRIES", 2)
     publications = world.role.driver.publications
     await offer_many(world, range(20))
     await ask(world, "ListNodes")

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from rostra.catalog.backup.backup import packed
 from rostra.catalog.driver.discarded import OBJECTS_PER_STEP, Discarded
 from rostra.catalog.store.store import Store
+from rostra.common.loop import time_slices
 from rostra.common.model.catalog import Node, RestorePart
-from rostra.common.rpc import time_slices
 
 from ..conftest import World
 from ..helpers import Book, save

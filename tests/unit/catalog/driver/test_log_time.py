@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.core.snapshot import Loader, Saver
-from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.model.access import SetAccess, Token, digest
 from rostra.common.model.catalog import Check, Node, Registration
 from rostra.common.model.consensus import encode_date

@@ -11,8 +11,8 @@ from rostra.catalog.driver.read_rounds import catching_up
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES
 from rostra.errors import NoLeader
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.virtual_time import pending_for
 
 from ..conftest import World, stop

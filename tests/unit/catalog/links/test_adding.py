@@ -19,10 +19,10 @@ from rostra.agent.admission.link_dialler import LinkDialler
 from rostra.agent.admission.link_session import ask_any
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.backup.mark import recovery_mark
 from rostra.catalog.links.outgoing import OutgoingLinks
 from rostra.catalog.links.reader import LinkReader
-from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.admission.invitation import LinkInvite
 from rostra.common.model.admission import MAX_FORMER, Heritage
 from rostra.common.model.links import LinkState

@@ -20,6 +20,9 @@ from rostra.agent.doors.link_calls import taking_marks
 from rostra.catalog.links import watch_filter
 from rostra.catalog.links.channel import LinkChannel
 from rostra.catalog.links.incoming import IncomingCalls
+from rostra.common.listener.doors import Door
+from rostra.common.listener.forward import SERVICES
+from rostra.common.listener.link_rules import FIELDS, LINK_METHODS, LINK_TOPICS
 from rostra.common.model.access import AccessKind, AdmitNode, Link, Membership, NodeIdentity, Policy, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.admission import LINK_DATACENTER, node_accessor
 from rostra.common.model.catalog import Node, Registration, Service
@@ -27,12 +30,9 @@ from rostra.common.model.queries import PreparedQuery, QueryFailover, ServiceQue
 from rostra.common.model.servers import Datacenter
 from rostra.common.rpc.caller import CLIENT, LINK_KEY, TOKEN, acting_for
 from rostra.common.rpc.channels import MetadataChannel, connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.fields import is_repeated
-from rostra.common.rpc.forward import SERVICES
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hello import make_hello
-from rostra.common.rpc.link_rules import FIELDS, LINK_METHODS, LINK_TOPICS
 from rostra.common.rpc.status import error_from_rpc
 from rostra.common.tracing.steps import STEP, Step
 from rostra.errors import BadRequest, Busy, NotReady, PermissionDenied, RostraError, Unavailable, UnknownToken

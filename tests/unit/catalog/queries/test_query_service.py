@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from rostra.catalog.authorization.access_control import AccessControl
 from rostra.catalog.queries.execution import QueryExecution
-from rostra.catalog.serving.access_control import AccessControl
 from rostra.common.model.catalog import Check, HealthStatus, Node, Registration, Service
 from rostra.common.model.proto_queries import query_from_proto
 from rostra.common.model.queries import PreparedQuery, QueryFailover, QueryTemplate, ServiceQuery

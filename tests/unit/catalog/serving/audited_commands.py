@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rostra.catalog.serving.audit import Change
+from rostra.catalog.audit.lines import Change
 from rostra.common.model.access import (
     AccessKind,
     AdmitNode,

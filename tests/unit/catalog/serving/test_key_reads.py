@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 
-from rostra.catalog.driver.publications import Publications
 from rostra.catalog.serving.key_reads import get_keys, list_keys, prefix_index
 from rostra.catalog.store.deletions import Deletions
+from rostra.catalog.topics.publications import Publications
 from rostra.common.model.sessions import DestroySession
 from rostra.common.model.topics import SESSIONS_TOPIC, TopicKind, key_topic, keys_topic
 from rostra.v1 import catalog_stream_pb2

@@ -11,10 +11,10 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.catalog.driver import publisher
+from rostra.catalog.topics import publisher
+from rostra.common.loop import time_slices
 from rostra.common.model.catalog import Check, Deregistration, Node, Registration, Service
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction
-from rostra.common.rpc import time_slices
 from rostra.common.rpc.caller import acting_for
 from rostra.v1.keys_pb2 import WatchKeysRequest
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub

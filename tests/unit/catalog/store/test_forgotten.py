@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from rostra.catalog.driver.log_time import LogTimeKeeper
-from rostra.catalog.driver.publications import Publications
 from rostra.catalog.store import forgotten
+from rostra.catalog.topics.publications import Publications
 from rostra.common.model.catalog import Deregistration
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.commands import command_from_proto, command_to_proto

@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from rostra.catalog.backup.backup import Backup
-from rostra.catalog.driver.topic_parts import encode_entry
 from rostra.catalog.store.topic_types import topic_entry
+from rostra.catalog.topics.topic_parts import encode_entry
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus
 from rostra.common.model.commands import encode_command, level_of
 from rostra.common.model.keys import CatalogVerb, CheckOperation

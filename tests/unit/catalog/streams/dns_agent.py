@@ -22,11 +22,11 @@ from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
 from rostra.gateway.api.discovery import lookups
 from rostra.gateway.api.discovery.fragments import Fragments
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
+from rostra.views.access.limited_reader import LimitedReader
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.limited_reader import LimitedReader
 from rostra.views.reader import Reading
-from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ..two_datacenters import Datacenters, two_datacenters
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from rostra.catalog.serving import token_topics
+from rostra.catalog.authorization import token_topics
 from rostra.catalog.streams import backlog, watch_stream
 from rostra.common.model.access import digest
 from rostra.common.model.topics import Topic, TopicKind, key_topic

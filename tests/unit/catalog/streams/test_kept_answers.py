@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from rostra.catalog.driver import kept_answers
+from rostra.catalog.topics import kept_answers
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind

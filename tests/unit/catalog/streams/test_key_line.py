@@ -8,8 +8,8 @@ from functools import partial
 import pytest
 
 from rostra.catalog.streams.key_line import MAX_WAITING, KeyLine
-from rostra.common.rpc import time_slices
-from rostra.common.rpc.time_slices import TurnLimit
+from rostra.common.loop import time_slices
+from rostra.common.loop.time_slices import TurnLimit
 
 
 @pytest.fixture(autouse=True)

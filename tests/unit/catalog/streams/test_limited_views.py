@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import AccessKind, Link, Policy, RemoveAccess, SetAccess, Token
 from rostra.common.model.catalog import Deregistration, Registration, Service
@@ -18,9 +18,9 @@ from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import PermissionDenied
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY

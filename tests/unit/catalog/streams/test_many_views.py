@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from prometheus_client import REGISTRY
 
-from rostra.catalog.driver import publisher
 from rostra.catalog.store import topic_walks
+from rostra.catalog.topics import publisher
 from rostra.common.model.catalog import Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import Transaction
@@ -20,7 +20,7 @@ from rostra.common.model.topics import ANY_CHECKS, NODES, Topic, TopicKind, key_
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import STILL_RECEIVING, Busy, NoLeader
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.subscriptions import table
@@ -151,7 +151,7 @@ async def test_a_large_service_arrives_although_its_first_reader_gives_up(
     monkeypatch.setattr("rostra.catalog.selection.small.MAX_LISTED", 0)
     hub = add_hub(leader)
     with monkeypatch.context() as patch:
-        patch.setattr("rostra.catalog.driver.topic_parts.TopicParts.load_step", lambda self: None)
+        patch.setattr("rostra.catalog.topics.topic_parts.TopicParts.load_step", lambda self: None)
         for timeout_s in (0.1, 1.0, 20.0):  # on a busy machine, the first ones may end before the barrier
             with pytest.raises(NoLeader) as caught:
                 await hub.read((WEB,), Consistency.DEFAULT, timeout_s=timeout_s)

@@ -6,15 +6,15 @@ import os
 
 import pytest
 
+from rostra.common.listener.rated_methods import OPERATIONS, QUEUED, with_rates
+from rostra.common.listener.rates import Rates
+from rostra.common.listener.write_queue import MIN_WINDOW
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.changes import Command
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, NumberedWrite, prepare_write
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.rpc.rated_methods import OPERATIONS, QUEUED, with_rates
-from rostra.common.rpc.rates import Rates
-from rostra.common.rpc.write_queue import MIN_WINDOW
 from rostra.errors import Overloaded
 from tests.support.overload import saturated
 

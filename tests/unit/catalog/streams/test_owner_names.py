@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.agentless.node_view import NodeView
-from rostra.catalog.driver import topic_parts
+from rostra.catalog.topics import topic_parts
 from rostra.common.access.levels import Level
 from rostra.common.agent_api.guard import Guard
 from rostra.common.model.catalog import Check
@@ -16,9 +16,9 @@ from rostra.common.model.topics import ANY_CHECKS, SESSIONS_TOPIC, Topic, TopicK
 from rostra.common.model.virtual_nodes import virtual_node
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import PermissionDenied
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ..conftest import stop
 from ..fake_consensus_servicer import IDENTITY

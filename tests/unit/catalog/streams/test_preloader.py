@@ -10,7 +10,7 @@ from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Nod
 from rostra.dns.first_lookups import FRESH_LOOKUPS, FirstLookups
 from rostra.dns.responder import MAX_ROUNDS
 from rostra.views import preloader
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.preloader import BATCH, INTERVAL_S, RETRY_S, Preloader

@@ -13,9 +13,9 @@ from rostra.common.model.topics import NODES
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.role_clients.messages import WatchEvent
 from rostra.views import hub as hub_module
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
-from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY

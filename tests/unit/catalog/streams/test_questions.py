@@ -26,12 +26,12 @@ from rostra.dns.core.wire import Transport
 from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
 from rostra.errors import NotReady, PermissionDenied
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
+from rostra.views.access.limited_reader import LimitedReader
+from rostra.views.access.token_watch import TokenWatch
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.limited_reader import LimitedReader
 from rostra.views.reader import Reading
-from rostra.views.token_watch import TokenWatch
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.virtual_time import stopped_clock
 from tests.support.waiting import until
 

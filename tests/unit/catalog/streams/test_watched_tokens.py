@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.serving import token_watches
+from rostra.catalog.authorization import token_watches
 from rostra.catalog.streams import messages
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import AccessKind, Link, Policy, RemoveAccess, Role, SetAccess, Token
@@ -20,9 +20,9 @@ from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, Ended, Subscribe
 from rostra.common.role_clients.token_messages import TokenState, TokenStates, WatchTokens, read_grants
 from rostra.errors import BadRequest, Busy, PermissionDenied, Resync
-from rostra.views.callers import DownPolicy, Rights
+from rostra.views.access.callers import DownPolicy, Rights
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY

@@ -5,9 +5,9 @@ import os
 
 import pytest
 
+from rostra.common.loop import time_slices
+from rostra.common.loop.time_slices import BATCH_SLICE_S, BatchSlice, TimeSlice
 from rostra.common.role_clients.catalog_stream import NumberedWrite, prepare_write
-from rostra.common.rpc import time_slices
-from rostra.common.rpc.time_slices import BATCH_SLICE_S, BatchSlice, TimeSlice
 
 from .. import guarded
 from ..conftest import stop

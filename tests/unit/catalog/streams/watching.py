@@ -11,8 +11,8 @@ import pytest
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.role_clients.messages import WatchEvent
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY

@@ -13,6 +13,7 @@ from grpc import aio
 
 from rostra.agent.process import Role
 from rostra.catalog.role import CatalogRole, CatalogSettings
+from rostra.common.listener.doors import Door
 from rostra.common.model.catalog import Node
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import consul_service, tagged_addresses
@@ -23,7 +24,6 @@ from rostra.common.role_clients.events import EventClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.consensus.core.timing import DEVELOPMENT_TIMING
@@ -41,8 +41,8 @@ from rostra.v1 import (
     event_pb2_grpc,
     gossip_pb2_grpc,
 )
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.connector import PlainConnector
 from tests.support.waiting import until
 from tests.unit.catalog.listing_client import ListingClient

@@ -9,11 +9,11 @@ from typing import Any, cast
 
 import pytest
 
+from rostra.common.listener import doors
+from rostra.common.listener.doors import Door
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.held import HeldChannel
-from rostra.common.rpc import doors
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.errors import UnknownOutcome
 from rostra.v1 import agent_pb2, agent_pb2_grpc

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from grpc import aio
 
+from rostra.common.listener.doors import Door
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 
 

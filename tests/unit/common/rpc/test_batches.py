@@ -12,6 +12,9 @@ import grpc
 import pytest
 from grpc import aio
 
+from rostra.common.listener.doors import Door
+from rostra.common.listener.rated_methods import with_rates
+from rostra.common.listener.rates import Rates, RateSettings
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.role_clients.keys import KeyValueClient
@@ -22,11 +25,8 @@ from rostra.common.rpc.batches.limits import MAX_CALLS, MAX_OPEN, MAX_REQUEST_BY
 from rostra.common.rpc.batches.serving import RESULT_BYTES, with_batches
 from rostra.common.rpc.caller import CLIENT, TOKEN, acting_for, client_addresses
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.rpc.rated_methods import with_rates
-from rostra.common.rpc.rates import Rates, RateSettings
 from rostra.common.rpc.status import NO_ANSWER
 from rostra.errors import Busy, NotConnected, NotFound, NotLeader, RostraError, Timeout, Unavailable
 from rostra.v1 import batch_pb2, batch_pb2_grpc, keys_pb2, keys_pb2_grpc, sessions_pb2, sessions_pb2_grpc

@@ -14,18 +14,18 @@ import msgspec
 import pytest
 from grpc import aio
 
-from rostra.agent.config.settings import Tls
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames, SecureConnector
 from rostra.agent.tls.credentials import server_credentials
 from rostra.agent.tls.material import utc_now
+from rostra.common.listener.doors import Door
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.channels import connect, connect_outside
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES, STREAM_LIMIT, InProcessChannel
 from rostra.common.rpc.status import error_from_rpc
+from rostra.config.settings import Tls
 from rostra.errors import BadRequest, NotLeader, RostraError, Unavailable
 from rostra.v1 import catalog_stream_pb2 as stream_pb2
 from rostra.v1 import catalog_stream_pb2_grpc, common_pb2, dns_pb2, dns_pb2_grpc, gossip_pb2, gossip_pb2_grpc

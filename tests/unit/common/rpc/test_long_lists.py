@@ -9,8 +9,8 @@ from pathlib import PurePath
 from google.protobuf import descriptor_pool
 
 from rostra.cli.commands.proto import BETWEEN_AGENTS
+from rostra.common.listener.who_may_call import Listener, offered
 from rostra.common.rpc.pages import CLIENT_BYTES
-from rostra.common.rpc.who_may_call import Listener, offered
 from rostra.xds import endpoints
 
 SERVERS = "an entry for each server"

@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from rostra import errors
-from rostra.common.rpc.rates import TRY_ELSEWHERE
+from rostra.common.listener.rates import TRY_ELSEWHERE
 from rostra.common.rpc.reasons import BY_KIND, BY_PREFIX
 from rostra.common.rpc.status import DETAIL_KEY, STANDARD_KEY, end_call, error_from_rpc, rpc_from_error
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from rostra.common.listener.doors import Door
+from rostra.common.listener.forward import forward
 from rostra.common.role_clients.streams import BidiStream
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
-from rostra.common.rpc.forward import forward
 from rostra.common.rpc.handlers import Handlers
 from rostra.errors import PermissionDenied
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc

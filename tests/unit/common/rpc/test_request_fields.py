@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from google.protobuf import message_factory
 
-from rostra.common.rpc.forward import SERVICES
+from rostra.common.listener.forward import SERVICES
 from rostra.common.rpc.request_fields import request_field
 
 ONE = {"registration": {"node": {}, "service": {}, "checks": [{"definition": {}}]}}

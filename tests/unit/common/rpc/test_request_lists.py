@@ -8,9 +8,9 @@ import grpc
 import pytest
 from grpc import aio
 
+from rostra.common.listener.doors import Door
 from rostra.common.model.list_limits import MAX_ALL_ITEMS, MAX_ITEMS
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.request_lists import count_lists
 from rostra.common.rpc.status import error_from_rpc

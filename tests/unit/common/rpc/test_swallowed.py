@@ -12,8 +12,9 @@ from typing import Any
 import pytest
 from grpc import aio
 
-from rostra.common.rpc import channels, doors
-from rostra.common.rpc.doors import Door
+from rostra.common.listener import doors
+from rostra.common.listener.doors import Door
+from rostra.common.rpc import channels
 from rostra.common.rpc.handlers import Handlers
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
 from tests.support.waiting import until

@@ -18,9 +18,9 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.agent.tls.credentials import channel_credentials
 from rostra.agent.tls.material import Material, utc_now
+from rostra.common.listener.doors import Door
 from rostra.common.rpc import channels
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from tests.support.ports import free_port
 
@@ -47,7 +47,7 @@ async def test_a_socket_may_be_in_a_folder_of_any_name(tmp_path: Path, name: str
 
 ON_ALL_OF_IPV4 = """
 import asyncio, socket
-from rostra.common.rpc.doors import Door
+from rostra.common.listener.doors import Door
 from rostra.common.rpc.handlers import Handlers
 
 def reaches(family, host):

@@ -9,10 +9,10 @@ from contextlib import suppress
 
 import pytest
 
-from rostra.agent.config import load
 from rostra.common.telemetry import consul_names
 from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 from rostra.common.telemetry.statsd import DATAGRAM_BYTES, FAILURES, SAMPLES_SENT, Statsd, StatsdSettings
+from rostra.config import load
 from rostra.errors import ConfigError
 
 

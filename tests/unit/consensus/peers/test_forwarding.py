@@ -12,9 +12,9 @@ import grpc
 import pytest
 from grpc import aio
 
+from rostra.common.listener.doors import Door
 from rostra.common.model.consensus import Committed
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES, InProcessChannel

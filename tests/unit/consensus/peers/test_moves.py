@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
+from rostra.common.listener.doors import Door
 from rostra.common.model.identity import Identity
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hello import make_hello
 from rostra.consensus.core.configuration import Configuration

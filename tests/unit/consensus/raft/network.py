@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.identity import Identity
-from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.consensus.core.messages import Message
 from rostra.consensus.core.model import Member, PeerId, SnapshotMeta, Suffrage
 from rostra.consensus.core.ready import Options

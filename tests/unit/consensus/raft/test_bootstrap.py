@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
+from rostra.common.listener.doors import Door
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member as GossipMember
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import MemberEvent, Members
 from rostra.common.rpc import hello
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import Member, PeerId, Suffrage

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from rostra.common.listener.gate import Standing
 from rostra.common.rpc.caller import TOKEN, acting_for
-from rostra.common.rpc.gate import Standing
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.service.tickets import OLD_S, TICKET_KEY, TicketCheck, Tickets
 from rostra.errors import Unavailable

@@ -18,7 +18,7 @@ from rostra.gateway.console.watch import MAX_STREAMS, Watches
 from rostra.gateway.settings import GatewaySettings, Limits
 from rostra.v1 import common_pb2
 from rostra.v1 import console_pb2 as console
-from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, Rights
 from tests.support.virtual_time import START_S, run, stopped_clock
 from tests.support.waiting import until
 

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
 
+from rostra.common.listener.rates import Rates
 from rostra.common.model.servers import Leader, RaftSource
 from rostra.common.rpc.health import POLL_S
-from rostra.common.rpc.rates import Rates
 from rostra.gateway.grpc_port.consensus_servicer import PublicConsensus
 from rostra.v1.consensus_pb2 import WatchLeadershipRequest
 from tests.support.virtual_time import skip

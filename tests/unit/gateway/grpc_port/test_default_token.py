@@ -9,10 +9,10 @@ from typing import Any
 import grpc
 import pytest
 
-from rostra.agent.config import load
 from rostra.agent.tokens import AgentTokens
 from rostra.common.rpc.caller import TOKEN, TOKEN_KEY, take_token
 from rostra.common.rpc.handlers import Handlers
+from rostra.config import load
 from rostra.gateway.grpc_port.default_token import CHANGED, with_default_token
 
 PATH = "/rostra.v1.EventService/WatchEvents"

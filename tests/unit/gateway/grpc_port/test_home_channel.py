@@ -7,9 +7,9 @@ import grpc
 import pytest
 
 from rostra.gateway.grpc_port.home_channel import HomeChannel
-from rostra.views.failover import Reason
-from rostra.views.home import Home
-from rostra.views.upstreams import Upstream
+from rostra.views.failover.core import Reason
+from rostra.views.failover.home import Home
+from rostra.views.failover.upstreams import Upstream
 from tests.support.virtual_time import in_virtual_time
 
 FAULTS = {Reason.BEHIND, Reason.SILENT}

@@ -14,9 +14,9 @@ from rostra.gateway.grpc_port.home_channel import HomeChannel
 from rostra.gateway.grpc_port.home_sessions import CREATE_SESSION, ELECT, HomeSessions
 from rostra.v1.keys_pb2 import GetKeysResponse
 from rostra.v1.sessions_pb2 import CreateSessionRequest, ElectRequest, ElectResponse, RenewSessionResponse, Session
-from rostra.views.failover import Reason
-from rostra.views.home import Home
-from rostra.views.upstreams import Upstream
+from rostra.views.failover.core import Reason
+from rostra.views.failover.home import Home
+from rostra.views.failover.upstreams import Upstream
 from tests.support.virtual_time import in_virtual_time
 
 LEADS, WAITS = (ElectResponse(leads=leads, session="session").SerializeToString() for leads in (True, False))

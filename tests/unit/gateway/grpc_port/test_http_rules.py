@@ -13,12 +13,12 @@ from google.protobuf import message_factory
 from google.protobuf.descriptor import MethodDescriptor
 
 from rostra.agent.compose.gateway import grpc_settings
-from rostra.agent.config import load
-from rostra.common.rpc.forward import SERVICES
+from rostra.common.listener.forward import SERVICES
+from rostra.common.listener.rated_methods import OPERATIONS
+from rostra.common.listener.rates import Operation
+from rostra.common.listener.who_may_call import Listener, offered
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.rated_methods import OPERATIONS
-from rostra.common.rpc.rates import Operation
-from rostra.common.rpc.who_may_call import Listener, offered
+from rostra.config import load
 from rostra.gateway.grpc_port.http_counterparts import COUNTERPARTS
 from rostra.gateway.grpc_port.http_rules import with_http_rules
 from rostra.gateway.routes import build_table

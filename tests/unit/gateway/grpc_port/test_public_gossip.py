@@ -8,20 +8,20 @@ from pathlib import Path
 
 import pytest
 
-from rostra.agent.config import load
 from rostra.agent.tokens import AgentTokens
+from rostra.common.listener.doors import Door
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.channels import connect
-from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.config import load
 from rostra.errors import PermissionDenied
 from rostra.gateway.grpc_port.default_token import with_default_token
 from rostra.gateway.grpc_port.gossip_servicer import PublicGossip
 from rostra.v1 import gossip_pb2_grpc
 from tests.unit.agent.small_gossip_servicer import SmallGossip
-from tests.unit.views.known_tokens import callers_of
+from tests.unit.views.access.known_tokens import callers_of
 
 RULES = {
     "some": 'node_prefix "db" { policy = "read" }',

@@ -12,7 +12,7 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.common.rpc.forward import forward
+from rostra.common.listener.forward import forward
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_rpc
@@ -28,9 +28,9 @@ from rostra.v1.registration_pb2_grpc import (
     RegistrationServiceStub,
     add_RegistrationServiceServicer_to_server,
 )
-from rostra.views.failover import Reason
+from rostra.views.failover.core import Reason
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.servers import Servers
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.virtual_time import in_virtual_time
 from tests.unit.views.moving_views import Views
 

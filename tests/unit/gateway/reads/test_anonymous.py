@@ -8,9 +8,9 @@ from rostra.common.access.caller import ReportingCaller
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, Topic, TopicKind
 from rostra.gateway.reads.anonymous import need_headers, token_need
-from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.access.callers import EVERYBODY, Rights
 from rostra.views.view import View
-from tests.unit.views.known_tokens import callers_of
+from tests.unit.views.access.known_tokens import callers_of
 
 WEB, SHOP = Topic(TopicKind.SERVICE, "web"), Topic(TopicKind.KEYS, "shop/")
 READS_WEB, READS_N1 = 'service "web" { policy = "read" }', 'node "n1" { policy = "read" }'

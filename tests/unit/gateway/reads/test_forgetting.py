@@ -14,7 +14,7 @@ from rostra.gateway import role
 from rostra.gateway.reads.reads import JITTER_FRACTION
 from rostra.gateway.reads.resultsets import UNUSED_PERIODS, UNUSED_S
 from rostra.gateway.settings import GatewaySettings
-from rostra.views.callers import Rights
+from rostra.views.access.callers import Rights
 from tests.support.waiting import until
 
 from ..conftest import World

@@ -17,13 +17,13 @@ from rostra.catalog.store import key_groups, topic_walks
 from rostra.catalog.streams import topic_lists
 from rostra.common.access.caller import unrestricted
 from rostra.common.filters import schemas_of
+from rostra.common.loop import time_slices
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.selections import Selection
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.topic_lists import TopicListClient
-from rostra.common.rpc import time_slices
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import VIEW_LIMIT, BadRequest, Busy, NoRoomForView, Unavailable, Unsupported
@@ -35,7 +35,7 @@ from rostra.gateway.http.request import Parameters
 from rostra.gateway.reads import large_lists, view_warmup
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
-from rostra.views.callers import DownPolicy
+from rostra.views.access.callers import DownPolicy
 from rostra.views.limits import HubLimits
 from tests.support.virtual_time import skip, stopped_clock
 from tests.support.waiting import until

@@ -7,9 +7,9 @@ import gzip
 
 import pytest
 
+from rostra.common.loop import time_slices
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.consistency import Consistency
-from rostra.common.rpc import time_slices
 from rostra.gateway.reads import slices
 from rostra.gateway.settings import Limits
 from tests.support.waiting import until

@@ -10,8 +10,8 @@ import pytest
 from rostra.common.model.catalog import Node, Registration, Service
 from rostra.common.model.consistency import Consistency
 from rostra.gateway.server.cycle import Cycle
+from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
-from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.virtual_time import stopped_clock
 from tests.unit.catalog.conftest import stop
 from tests.unit.catalog.fake_consensus_servicer import IDENTITY

@@ -10,7 +10,7 @@ from rostra.gateway.api.base.rights import AGENT_READ, NO_RIGHTS, OPERATOR_READ,
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.server.guard import Guard
-from tests.unit.views.known_tokens import callers_of
+from tests.unit.views.access.known_tokens import callers_of
 
 
 async def echo(request):

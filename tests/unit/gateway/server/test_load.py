@@ -7,11 +7,11 @@ import json
 
 import pytest
 
+from rostra.common.listener.rates import RateSettings
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.list_limits import MAX_ALL_ITEMS, MAX_ITEMS
-from rostra.common.rpc.rates import RateSettings
-from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import Unavailable
 from rostra.gateway.api.kv import transactions
 from rostra.gateway.http import bodies
@@ -56,8 +56,8 @@ async def test_long_bodies_and_renderings_wait_for_their_turn_and_short_requests
     world.hub.apply_all([Registration(Node(f"n{number}", "10.0.0.1")) for number in range(2 * slices.SMALL)])
     rests = []
     with monkeypatch.context() as patch:  # the lane rests until the test ends that
-        patch.setattr("rostra.common.rpc.time_slices.OVERRUN_S", -1.0)
-        patch.setattr("rostra.common.rpc.time_slices.SLICE_S", 0.0)
+        patch.setattr("rostra.common.loop.time_slices.OVERRUN_S", -1.0)
+        patch.setattr("rostra.common.loop.time_slices.SLICE_S", 0.0)
         patch.setattr(asyncio.get_running_loop(), "call_later", lambda _, go_on: rests.append(go_on))
         await begin_request()
         await asyncio.sleep(0)
@@ -86,8 +86,8 @@ async def test_a_long_body_is_converted_within_its_slice(world: World, method: s
         now += 1.0
         turns.append(turn)
 
-    monkeypatch.setattr("rostra.common.rpc.time_slices.perf_counter", lambda: now)
-    monkeypatch.setattr("rostra.common.rpc.time_slices.MAX_REST_S", 0.0)
+    monkeypatch.setattr("rostra.common.loop.time_slices.perf_counter", lambda: now)
+    monkeypatch.setattr("rostra.common.loop.time_slices.MAX_REST_S", 0.0)
     monkeypatch.setattr(bodies, "_decode_usual", convert)
     connections = [await world.connect() for _ in range(20)]
     for connection in connections:

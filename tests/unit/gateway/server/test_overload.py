@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rostra.client import http
-from rostra.common.rpc.write_queue import MIN_WINDOW
+from rostra.common.listener.write_queue import MIN_WINDOW
 from rostra.errors import OVERLOADED
 from tests.support.overload import saturated
 

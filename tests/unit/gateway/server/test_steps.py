@@ -16,7 +16,7 @@ from rostra.common.model.topics import TopicKind
 from rostra.common.rpc.caller import TOKEN
 from rostra.gateway.server.cycle import STREAM_BUFFER_BYTES
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings, Limits
-from rostra.views.callers import Rights
+from rostra.views.access.callers import Rights
 from tests.support.waiting import until
 
 from ..conftest import Connection, World

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from rostra.common.http_exchange import MAX_BODY, MAX_HEAD
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
+from rostra.common.net.http_exchange import MAX_BODY, MAX_HEAD
 from rostra.local.checks.dialing import Dialer, NotPermitted
 from rostra.local.checks.http import HttpCheck
 from rostra.local.checks.outcome import Outcome

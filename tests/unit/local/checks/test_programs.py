@@ -20,8 +20,8 @@ import psutil
 import pytest
 import uvloop
 
-from rostra.common.http_exchange import Tail
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
+from rostra.common.net.http_exchange import Tail
 from rostra.common.programs import command
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker import DockerCheck

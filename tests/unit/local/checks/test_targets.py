@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 import uvloop
 
-from rostra.common import http_exchange
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
+from rostra.common.net import http_exchange
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.h2ping import ACK, OPAQUE, PING, SETTINGS, H2PingCheck, frame
 from rostra.local.checks.http import HttpCheck

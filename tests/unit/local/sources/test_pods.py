@@ -11,10 +11,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from rostra.agent.config import load
 from rostra.common.kubernetes.api import Api, Expired
 from rostra.common.model.catalog import HealthStatus, Service, ServiceAddress, ServicePort, Weights
 from rostra.common.model.rules import check_service_and_checks
+from rostra.config import load
 from rostra.errors import Unavailable
 from rostra.local.sources.endpoints import ANNOTATION, CONTROLLER, KubeService, Slice, groups_of
 from rostra.local.sources.feed import Group

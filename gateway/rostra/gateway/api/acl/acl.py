@@ -13,12 +13,12 @@ from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.access import AccessKind, AccessRecord
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.common.rpc.caller import TOKEN
-from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.errors import NotFound, PermissionDenied
 from rostra.gateway.api.acl import requests
 from rostra.gateway.api.acl.records import acl_record, expanded_record, replication_record, token_record

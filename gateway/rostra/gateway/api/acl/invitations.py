@@ -7,9 +7,9 @@ from typing import Annotated
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.access import AccessKind, Invitation, Link, Token
 from rostra.common.model.access_rules import is_uuid
+from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, NotFound
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.records import LinkRecord, format_time

@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec import field
 
+from rostra.common.listener.failed_logins import FailureLimit
 from rostra.common.model.access import OidcCallback
 from rostra.common.role_clients.access import AccessClient
-from rostra.common.rpc.failed_logins import FailureLimit
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.records import acl_record
 from rostra.gateway.api.base.refusals import refused_as_in_consul

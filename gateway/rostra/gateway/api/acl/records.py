@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from msgspec import UNSET, Raw, Struct, UnsetType, field, to_builtins
 
-from rostra.common.durations import format_go_duration
 from rostra.common.model.access import (
     AccessRecord,
     AuthMethod,
@@ -25,6 +24,7 @@ from rostra.common.model.access import (
     Token,
     change_hash,
 )
+from rostra.common.text.durations import format_go_duration
 
 SECOND_NS: Final = 10**9
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)

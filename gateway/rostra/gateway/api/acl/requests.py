@@ -6,8 +6,8 @@ from typing import Any, ClassVar, Final
 
 from msgspec import field
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.access import AuthMethod, BindingRule, Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token
+from rostra.common.text.durations import parse_duration
 from rostra.gateway.api.acl.records import NO_TIME, SECOND_NS, parse_time
 from rostra.gateway.api.discovery.registrations import duration_problem
 from rostra.gateway.http.answer import HttpError

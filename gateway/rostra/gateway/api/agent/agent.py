@@ -33,7 +33,7 @@ from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, is_set, required_flag
 from rostra.version import CONSUL_VERSION, VERSION, as_consul
-from rostra.views.callers import present_caller
+from rostra.views.access.callers import present_caller
 
 LOG_LEVELS: Final = {
     "trace": "trace",

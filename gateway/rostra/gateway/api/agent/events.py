@@ -13,9 +13,9 @@ from msgspec import Struct, field
 from rostra.common.access.caller import Caller
 from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Resource
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.events import Event, encode_event
-from rostra.common.patterns import Pattern, PatternError, compile_pattern
-from rostra.common.rpc.time_slices import begin_request, in_slices
+from rostra.common.text.patterns import Pattern, PatternError, compile_pattern
 from rostra.errors import BadRequest, Unavailable
 from rostra.gateway.api.base.rights import READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, PAYLOAD_TYPE, Rated, Route

@@ -16,8 +16,8 @@ import msgspec
 from rostra.common.access.hiding import may_hide, may_hide_instances
 from rostra.common.access.levels import Resource
 from rostra.common.filters import CHECK, SERVICE, compile_filter
+from rostra.common.loop.time_slices import CHECK_EVERY, begin_request
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus, Service
-from rostra.common.rpc.time_slices import CHECK_EVERY, begin_request
 from rostra.errors import NO_TTL, Conflict, NotFound, NoTtl
 from rostra.gateway.api.base.rights import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Right
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, UNKNOWN_NAME, Rated, Route

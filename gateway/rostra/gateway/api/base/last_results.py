@@ -15,13 +15,13 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.common.loop.timeouts import timeout_in_steps
 from rostra.common.model.consistency import Contact
-from rostra.common.rpc.timeouts import timeout_in_steps
 from rostra.errors import Busy, NotServed, RostraError, Timeout, Unavailable
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.http.answer import Header
 from rostra.gateway.http.request import Request
-from rostra.views.callers import Rights
+from rostra.views.access.callers import Rights
 
 MAX_BYTES: Final = 16 << 20
 ENTRY_BYTES: Final = 1024

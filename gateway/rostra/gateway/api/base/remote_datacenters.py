@@ -13,7 +13,7 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.errors import NoPath
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.reads.reads import contact_headers
-from rostra.views.callers import Callers
+from rostra.views.access.callers import Callers
 from rostra.views.reader import BarrierReader, Writer
 
 

@@ -14,7 +14,7 @@ from msgspec import Struct
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions
-from rostra.views.callers import Rights
+from rostra.views.access.callers import Rights
 
 
 class On(enum.Enum):

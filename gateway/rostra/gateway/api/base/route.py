@@ -15,8 +15,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.first_use import first_use
+from rostra.common.listener.rates import Operation
 from rostra.common.model.topics import TopicKind
-from rostra.common.rpc.rates import Operation
 from rostra.gateway.api.base.rights import Right
 from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.body_limits import BodyLimit
@@ -44,7 +44,7 @@ LARGE_BODY: Final = {413: "The body is too large, or has too many items."}
 
 
 class Rated(enum.Enum):
-    """How requests count for the rate limits (``rostra.common.rpc.rates``)."""
+    """How requests count for the rate limits (``rostra.common.listener.rates``)."""
 
     ALWAYS = enum.auto()
     """As a read or as a write."""
@@ -131,7 +131,7 @@ class Route(Struct, frozen=True):
         return self.answers or (ANSWERS_JSON if self.method == "GET" else ())
 
     def is_long(self, body: bytes) -> bool:
-        """Whether this body may take so long to convert that it must wait for its turn (``rostra.common.rpc.time_slices``). Nothing may
+        """Whether this body may take so long to convert that it must wait for its turn (``rostra.common.loop.time_slices``). Nothing may
         wait between the turn and the conversion."""
         return self.body is not None and len(body) > SHORT_BYTES
 

@@ -31,7 +31,7 @@ from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.common.telemetry.consul_names import OtherMetrics
 from rostra.gateway.api.base.remote_datacenters import Datacenters
-from rostra.views.callers import Callers
+from rostra.views.access.callers import Callers
 from rostra.views.reader import BarrierReader, Writer
 
 if TYPE_CHECKING:

@@ -12,10 +12,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from rostra.common.filters import CHECK, SERVICE, SERVICE_NAME, SUMMARY, Schema, compile_filter, schemas_of
+from rostra.common.loop.time_slices import take_turn
 from rostra.common.model.catalog import ServiceSummary
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, TopicKind
-from rostra.common.rpc.time_slices import take_turn
 from rostra.errors import BadRequest, NoPath, RostraError
 from rostra.gateway.api.base.remote_datacenters import no_path
 from rostra.gateway.api.base.rights import SEE_NODES, SEE_SERVICES, On, Right
@@ -42,7 +42,7 @@ from rostra.gateway.reads.lookup import Lookup
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
-from rostra.views.callers import EVERYBODY
+from rostra.views.access.callers import EVERYBODY
 from rostra.views.reader import Reading
 
 MANY_SERVICES: Final = 2048

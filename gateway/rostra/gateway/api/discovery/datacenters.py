@@ -15,7 +15,7 @@ from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.request import Request, check_read_parameters
-from rostra.views.callers import EVERYBODY
+from rostra.views.access.callers import EVERYBODY
 
 
 class DatacenterReads(Subject):

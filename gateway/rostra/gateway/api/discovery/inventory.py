@@ -13,9 +13,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.catalog import ReadOptions, Result
-from rostra.common.rpc.time_slices import in_slices
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.rights import OPERATOR_READ, SEE_NODES, SEE_SERVICES
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Route

@@ -15,7 +15,7 @@ from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, required_flag
 from rostra.views.servers import MAY_BE_DONE
-from rostra.views.writes import NOT_DONE
+from rostra.views.streams.writes import NOT_DONE
 
 
 class MaintenanceEndpoints(Subject):

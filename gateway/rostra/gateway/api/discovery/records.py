@@ -14,9 +14,9 @@ from typing import Final, cast
 
 from msgspec import UNSET, Raw, Struct, UnsetType, field, json
 
-from rostra.common.durations import format_go_duration
 from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, Locality, Node, Service, ServiceAddress, ServiceInstance
 from rostra.common.model.proxies import proxy_fields
+from rostra.common.text.durations import format_go_duration
 from rostra.gateway.api.discovery.check_fields import copier, with_all_kinds
 
 _NO_PROXY: Final = Raw(b'{"MeshGateway":{},"Expose":{}}')

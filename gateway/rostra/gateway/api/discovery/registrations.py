@@ -7,7 +7,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.catalog import (
     NO_DEFINITION,
     Check,
@@ -27,6 +26,7 @@ from rostra.common.model.catalog import (
 from rostra.common.model.proxies import NO_SIDECAR, proxy_text
 from rostra.common.model.rules import MAX_DURATION_S, MAX_WEIGHT, check_service_meta
 from rostra.common.role_clients.agent import LocalCheck
+from rostra.common.text.durations import parse_duration
 from rostra.gateway.api.discovery.check_fields import copier
 from rostra.gateway.api.discovery.payloads import (
     AddressBody,

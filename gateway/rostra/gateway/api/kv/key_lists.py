@@ -10,10 +10,10 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from typing import Final
 
 from rostra.common.access.hiding import may_hide_keys
+from rostra.common.loop.time_slices import TimeSlice, begin_request
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyValue
 from rostra.common.role_clients.keys import KeyValueClient
-from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.gateway.api.kv.key_requests import key_of, separator_of
 from rostra.gateway.http.answer import JSON, VARY, Answer, HttpError, StreamedAnswer, filtered_if
 from rostra.gateway.http.encoding import indent_json, join_list

@@ -11,8 +11,8 @@ from contextlib import suppress
 from functools import partial
 
 from rostra.common.access.levels import Resource
+from rostra.common.loop.time_slices import begin_request
 from rostra.common.model.keys import SMALL_VALUE_BYTES, KeyOperation
-from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.gateway.api.base.rights import READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, JSON_TYPE, PAYLOAD_TYPE, TEXT_TYPE, UNKNOWN_NAME, Route

@@ -11,9 +11,9 @@ from typing import Any, ClassVar, Final
 
 from msgspec import UNSET, UnsetType, field
 
-from rostra.common.durations import parse_duration
 from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.sessions import Session, SessionBehavior
+from rostra.common.text.durations import parse_duration
 from rostra.gateway.api.discovery.registrations import duration_problem
 from rostra.gateway.http.answer import Header, HttpError
 from rostra.gateway.http.bodies import Body, decode_body

@@ -9,7 +9,6 @@ from typing import Annotated, ClassVar, NamedTuple, TypeVar
 from msgspec import Meta, field
 from msgspec.structs import replace
 
-from rostra.common.base64_text import decode_base64
 from rostra.common.model.catalog import Node
 from rostra.common.model.key_rules import MAX_OPERATIONS
 from rostra.common.model.keys import (
@@ -23,6 +22,7 @@ from rostra.common.model.keys import (
     ServiceOperation,
     Transaction,
 )
+from rostra.common.text.base64_text import decode_base64
 from rostra.gateway.api.discovery.payloads import ONE_PLACE, CatalogCheckBody, CatalogServiceBody, LocalityBody
 from rostra.gateway.api.discovery.registrations import catalog_check, catalog_service, locality, refuse_session_type
 from rostra.gateway.http.answer import HttpError

@@ -10,11 +10,11 @@ import msgspec
 
 from rostra.common.access.hiding import may_hide_results
 from rostra.common.access.levels import Resource
+from rostra.common.loop.time_slices import TimeSlice, begin_request
 from rostra.common.model.catalog import Check, Node, Service
 from rostra.common.model.consistency import Contact
 from rostra.common.model.key_rules import find_errors
 from rostra.common.model.keys import KeyValue, OperationError, TransactionResult
-from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.errors import BadRequest
 from rostra.gateway.api.base.rights import WRITE, WRITE_NODE, WRITE_SERVICE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, Route

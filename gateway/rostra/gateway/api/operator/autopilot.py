@@ -11,8 +11,8 @@ from functools import partial
 
 from msgspec import Struct, field
 
-from rostra.common.durations import format_duration, parse_duration
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer
+from rostra.common.text.durations import format_duration, parse_duration
 from rostra.errors import Conflict
 from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE
 from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route

@@ -33,7 +33,7 @@ from rostra.gateway.http.answer import DONE, Answer, Header, HttpError, filtered
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request, check_partition, check_read_parameters
 from rostra.gateway.reads.reads import JITTER_FRACTION, contact_headers
-from rostra.views.callers import present_caller
+from rostra.views.access.callers import present_caller
 
 LOOK_S: Final = 5.0
 """Interval at which a blocking query looks for changes. Coordinates of members change every second; Consul's servers collect these changes

@@ -26,7 +26,7 @@ from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Parameters, Request
-from rostra.views.callers import present_caller
+from rostra.views.access.callers import present_caller
 
 RELAY_FACTOR_MAX: Final = 5
 KEY_SIZES: Final = (16, 24, 32)

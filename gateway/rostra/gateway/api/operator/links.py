@@ -7,8 +7,8 @@ from functools import partial
 
 from msgspec import Struct, field
 
-from rostra.common.durations import parse_duration
 from rostra.common.role_clients.links import LinkClient, LinkSummary
+from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, Unsupported
 from rostra.gateway.api.acl.records import format_time
 from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE

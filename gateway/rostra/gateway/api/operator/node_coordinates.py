@@ -15,7 +15,7 @@ from rostra.common.role_clients.catalog import QUICK_S, CatalogClient
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import RostraError
-from rostra.views.callers import Callers, present_caller
+from rostra.views.access.callers import Callers, present_caller
 
 KEPT_S: Final = 1.0
 """How long the coordinates from the catalog are kept before they are requested again."""

@@ -21,7 +21,7 @@ from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
-from rostra.views.callers import present_caller
+from rostra.views.access.callers import present_caller
 
 
 class WaitingRecord(Struct, rename="pascal"):

@@ -10,11 +10,11 @@ from typing import Any, Final, TypeVar
 from msgspec.structs import replace
 
 from rostra.common.access.levels import Resource
+from rostra.common.loop.time_slices import begin_request, in_slices
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.rpc.status import http_status
-from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.errors import BadRequest, Conflict, NoPath, NotFound, RostraError
 from rostra.gateway.api.base.last_results import LastResults, Rendered
 from rostra.gateway.api.base.rights import READ, SEE_NODES, SEE_SERVICES, WRITE, On, Right

@@ -8,11 +8,11 @@ from typing import TypeVar
 
 from msgspec import UNSET, Raw, Struct, UnsetType, field
 
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.queries import PreparedQuery
 from rostra.common.role_clients.queries import Found
-from rostra.common.rpc.time_slices import in_slices
 from rostra.gateway.api.discovery.records import CheckRecord, NodeRecord, ServiceRecord, check_record, node_record, service_record
 from rostra.gateway.http.encoding import encode_json, join_list
 

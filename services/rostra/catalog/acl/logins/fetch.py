@@ -14,10 +14,10 @@ from urllib.parse import urljoin, urlsplit
 from msgspec import DecodeError, Struct, json
 
 from rostra.catalog.acl.logins.addresses import Target, check_next, refuse_exposed
-from rostra.common.client_tls import client_context
-from rostra.common.disk_threads import on_disk
-from rostra.common.http_exchange import REDIRECTS, ExchangeError, Response, Tail, exchange
-from rostra.common.http_route import HttpRoute, ProxyError
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.net.client_tls import client_context
+from rostra.common.net.http_exchange import REDIRECTS, ExchangeError, Response, Tail, exchange
+from rostra.common.net.http_route import HttpRoute, ProxyError
 from rostra.errors import BadRequest, Unavailable
 
 log = logging.getLogger("rostra.catalog")

@@ -18,7 +18,7 @@ from rostra.catalog.acl.logins.fetch import Page, fetch
 from rostra.catalog.acl.logins.settings import KubernetesSettings, read_kubernetes_settings
 from rostra.catalog.acl.logins.web_tokens import key_id_of
 from rostra.common.filters.logins import Identity
-from rostra.common.rpc.failed_logins import FailureLimit
+from rostra.common.listener.failed_logins import FailureLimit
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
 MAX_FAILURES: Final = 200

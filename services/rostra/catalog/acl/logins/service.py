@@ -15,9 +15,9 @@ from rostra.catalog.acl.logins.oidc import OidcVerifier
 from rostra.catalog.acl.logins.verifiers import Verifiers
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.common.filters.logins import Identity
+from rostra.common.listener.failed_logins import FailureLimit
+from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.access import AuthMethod, OidcCallback, Token
-from rostra.common.rpc.failed_logins import FailureLimit
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import BadRequest, PermissionDenied, Unavailable, UnknownToken
 
 log = logging.getLogger("rostra.catalog")

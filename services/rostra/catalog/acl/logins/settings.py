@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.acl.logins.addresses import check_url, refuse_exposed
-from rostra.common.durations import parse_duration
+from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512")

@@ -17,12 +17,12 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
+from rostra.common.loop.deadlines import Deadlines
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.batches.limits import MAX_CALLS, MAX_OPEN, MAX_REQUEST_BYTES, URGENT
 from rostra.common.rpc.caller import CLIENT, TOKEN
-from rostra.common.rpc.deadlines import Deadlines
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import CALL_FAILURES, DETAIL_KEY, NO_ANSWER, error_from_failure, error_from_rpc, readable
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.tracing.steps import STEP
 from rostra.errors import RostraError, Timeout, Unavailable
 from rostra.v1 import batch_pb2, batch_pb2_grpc

@@ -13,13 +13,13 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
+from rostra.common.loop.deadlines import Deadlines
+from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.batches.limits import MAX_CALLS, MAX_OPEN, MAX_REQUEST_BYTES, URGENT
 from rostra.common.rpc.caller import CLIENT_KEY, TOKEN_KEY
-from rostra.common.rpc.deadlines import Deadlines
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.pipe import Pipe, PipeClosed
 from rostra.common.rpc.status import DETAIL_KEY, end_call
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.tracing.steps import STEP, Step
 from rostra.common.tracing.traces import bounded
 from rostra.errors import BadRequest

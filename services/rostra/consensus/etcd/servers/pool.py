@@ -11,10 +11,10 @@ from typing import Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.common.loop.back_off import BackOff
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import is_server, server_address
 from rostra.common.role_clients.gossip import LAN, GossipStatus, MemberEvent, Members
-from rostra.common.rpc.back_off import BackOff
 from rostra.consensus.service.fitness import DEAF_PROBES
 from rostra.errors import RostraError
 

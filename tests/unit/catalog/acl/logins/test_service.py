@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.acl.logins import service
-from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import AccessKind, AuthMethod, BindingRule, SetAccess
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import Busy, PermissionDenied, Unavailable

@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from rostra.catalog.acl.logins import fetch, key_sets, kubernetes
 from rostra.catalog.acl.logins.settings import MAX_KEYS
 from rostra.catalog.acl.logins.verifiers import Verifier, Verifiers
+from rostra.common.listener import failed_logins
 from rostra.common.model.access import AuthMethod
-from rostra.common.rpc import failed_logins
 from rostra.errors import BadRequest, Busy, PermissionDenied, Unavailable
 
 from .credentials import CURVE, STRANGER, certificate, pem, signed

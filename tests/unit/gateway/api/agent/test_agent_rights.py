@@ -22,7 +22,7 @@ from rostra.gateway.http.answer import FILTERED, Answer, HttpError
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.reads.reads import QuerySlots
 from rostra.gateway.settings import GatewaySettings
-from tests.unit.views.known_tokens import callers_of
+from tests.unit.views.access.known_tokens import callers_of
 
 from ...small_hub import SmallDatacenters, SmallGossip, SmallHub
 

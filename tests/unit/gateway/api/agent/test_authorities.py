@@ -14,7 +14,7 @@ from rostra.agent.admission.authority_files import AuthorityFiles
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.agent.tls.material import utc_now
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.durable import replace_file
+from rostra.common.files.durable import replace_file
 from tests.support.waiting import until
 
 from ...conftest import World

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from rostra.errors import NoPath, NoServers
 from rostra.gateway.role import GatewayRole
-from rostra.views.callers import UncheckedRights
+from rostra.views.access.callers import UncheckedRights
 from tests.support.virtual_time import skip, stopped_clock
 from tests.support.waiting import until
 

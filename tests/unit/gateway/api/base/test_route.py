@@ -5,7 +5,7 @@ import pytest
 
 from rostra.common.access import Level, Resource
 from rostra.common.access.questions import Question
-from rostra.common.rpc.rates import Operation
+from rostra.common.listener.rates import Operation
 from rostra.gateway.api.acl.questions import is_permitted, rights_of
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.answer import HttpError

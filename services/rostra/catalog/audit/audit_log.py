@@ -1,0 +1,139 @@
+"""Records the writes of clients, each one where it is decided whether the client may do it (``audit`` has the lines).
+
+A write that was neither done nor refused, because there is no leader for example, has no line. A client that loses its connection repeats
+the write, perhaps through another server. Then both attempts have a line, with the same ID.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from types import TracebackType
+from typing import Final
+
+from rostra.catalog.audit.lines import UNKNOWN_TOKEN, Change, Writer, changes, encode_line, without_secret_ids
+from rostra.catalog.core.results import CommandOutcome
+from rostra.common.access.caller import Caller
+from rostra.common.model.access import ANONYMOUS_TOKEN
+from rostra.common.model.changes import Command
+from rostra.common.rpc.caller import TOKEN, client_addresses
+from rostra.errors import Busy, PermissionDenied, RostraError, Unavailable, UnknownOutcome
+
+Tell = Callable[[CommandOutcome], None]
+
+CLIENT_LEFT: Final = CommandOutcome(0, UnknownOutcome("the client left before the outcome was known"))
+
+
+class AuditLog:
+    """``append`` stores a line; without it, nothing is recorded. ``caller_now`` finds the caller with a token, or None. ``clock_ns``
+    returns nanoseconds since 1970."""
+
+    def __init__(
+        self,
+        append: Callable[[bytes], None] | None = None,
+        caller_now: Callable[[str], Caller | None] = lambda secret: None,
+        clock_ns: Callable[[], int] = time.time_ns,
+        is_secret: Callable[[str], bool] = lambda text: False,
+    ) -> None:
+        self._is_secret = is_secret
+        self.is_on = append is not None
+        self.caller_now = caller_now
+        self.clock_ns = clock_ns
+        self._append = append
+
+    def record(self, write: Command | Change, request_id: bytes = b"") -> Recording:
+        """Records a write of the present task. An error that leaves the block is recorded as well::
+
+        with audit.record(command, header.request_id) as recording:
+            recording.outcome = CommandOutcome(await writes.write(command))
+        """
+        return TaskRecording(self, write, request_id) if self.is_on else Recording()
+
+    @contextmanager
+    def record_denial(self, write: Command | Change, request_id: bytes = b"") -> Iterator[None]:
+        """Records the write only if the block raises ``PermissionDenied``. Use it for a check that comes before ``record``."""
+        try:
+            yield
+        except PermissionDenied:
+            with self.record(write, request_id):
+                raise
+
+    def end(self, write: Command | Change, request_id: bytes, writer: Writer, began_ns: int, outcome: CommandOutcome) -> None:
+        """Adds the line of a write, unless it only reads."""
+        error = outcome.error
+        was_tried = not isinstance(error, Unavailable | Busy) or isinstance(error, UnknownOutcome)
+        touched = [write] if isinstance(write, Change) else list(changes(write))
+        if self._append is not None and touched and was_tried:
+            line = encode_line(writer, touched, request_id, began_ns, self.clock_ns(), outcome)
+            self._append(without_secret_ids(line, touched, self._is_secret))
+
+
+class Recording:
+    """What ``AuditLog.record`` returns. Set ``outcome`` after the write. This class itself records nothing."""
+
+    __slots__ = ("outcome",)
+
+    def __init__(self) -> None:
+        self.outcome = CLIENT_LEFT
+
+    def __enter__(self) -> Recording:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        pass
+
+
+class TaskRecording(Recording):
+    """Records a write of the present task."""
+
+    __slots__ = ("_audit", "_began_ns", "_caller", "_request_id", "_write")
+
+    def __init__(self, audit: AuditLog, write: Command | Change, request_id: bytes) -> None:
+        super().__init__()
+        self._audit = audit
+        self._write = write
+        self._request_id = request_id
+        self._caller = audit.caller_now(TOKEN.get())  # the write may delete the token
+        self._began_ns = audit.clock_ns()
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        if error is not None:
+            self.outcome = CommandOutcome(0, error) if isinstance(error, RostraError) else CLIENT_LEFT
+        caller = self._caller or self._audit.caller_now(TOKEN.get())  # a new token may have become known meanwhile
+        address, agent = client_addresses()
+        self._audit.end(self._write, self._request_id, _writer(caller, address, agent), self._began_ns, self.outcome)
+
+
+class StreamRecording:
+    """Records a write on a stream, for which no task waits. Pass it to ``CommandWriter.start`` in place of ``tell``. ``client`` is the
+    address that an agent at the other end has named; empty: the client itself is there."""
+
+    __slots__ = ("_audit", "_began_ns", "_command", "_request_id", "_tell", "_writer")
+
+    def __init__(self, audit: AuditLog, command: Command, request_id: bytes, caller: Caller | None, client: str, tell: Tell) -> None:
+        address, agent = client_addresses()
+        self._audit = audit
+        self._command = command
+        self._request_id = request_id
+        self._writer = _writer(caller, client, address) if client else _writer(caller, address, agent)
+        self._tell = tell
+        self._began_ns = audit.clock_ns()
+
+    def __call__(self, outcome: CommandOutcome) -> None:
+        self._end(outcome)
+        self._tell(outcome)
+
+    def leave(self) -> None:
+        """The stream has ended before the write."""
+        self._end(CLIENT_LEFT)
+
+    def _end(self, outcome: CommandOutcome) -> None:
+        self._audit.end(self._command, self._request_id, self._writer, self._began_ns, outcome)
+
+
+def _writer(caller: Caller | None, address: str, agent: str) -> Writer:
+    """While access control is off, everybody is anonymous."""
+    if caller is None:
+        return Writer(UNKNOWN_TOKEN, address, agent)
+    return Writer(caller.accessor_id or ANONYMOUS_TOKEN, address, agent, caller.name)

@@ -1,0 +1,238 @@
+"""Finds who a request acts for, and what that token allows, from the present state. All servicers of the catalog ask here."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Awaitable, Callable, Collection, Hashable, Sequence
+from pathlib import Path
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.catalog.authorization.access_reads import ResolvedToken, expanded, linked_ids, resolve, resolve_digest
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.access_tables import changed_key
+from rostra.catalog.store.visibility import CATALOG, KEYS, SESSIONS, visible_set
+from rostra.common.access.caller import Caller, ReportingCaller, unrestricted
+from rostra.common.access.grants import Grants
+from rostra.common.access.levels import Level
+from rostra.common.access.modes import AccessMode
+from rostra.common.access.permissions import Permissions
+from rostra.common.admission.cluster_file import FirstTokens
+from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, Token, TokenGrants, digest
+from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.telemetry.refusals import Refusals
+from rostra.errors import UNKNOWN_TOKEN, NotReady, NotServed, UnknownToken
+
+log = logging.getLogger("rostra.access")
+
+RESTORING: Final = "the server is still restoring the backup of -init-from"
+RECHECK_S: Final = 10.0
+"""Longest time between two checks of an expiring token in a call that waits. The wall clock may step meanwhile."""
+MAX_CALLERS: Final = 65_536
+"""Most tokens whose callers are kept until a record of access control changes."""
+
+
+CheckRules = Callable[[str], Sequence[str]]
+"""Parses the rules of a policy, in a thread. Raises ``BadRequest`` for invalid ones. Returns one line for each part without effect."""
+
+
+class AccessSettings(Struct, frozen=True, kw_only=True):
+    """``reset_file`` permits another bootstrap if it has the reset index. ``initial_management`` is the secret of a management token that
+    the leader creates; empty: none. ``denies_by_default``: what no rule allows is refused. ``report_only``: nothing is refused, but what
+    would be is logged. ``key_list_policy``: to list keys needs a right of its own. ``down_policy`` is only shown.
+    ``replica``: this datacenter copies policies, roles and tokens from a primary one. ``first_tokens``: None unless the cluster admits its
+    nodes."""
+
+    check_rules: CheckRules
+    reset_file: Path | None = None
+    initial_management: str = ""
+    denies_by_default: bool = True
+    report_only: bool = False
+    key_list_policy: bool = False
+    require_https_for_jwks: bool = False
+    down_policy: str = "extend-cache"
+    replica: ReplicaSettings | None = None
+    first_tokens: FirstTokens | None = None
+
+
+class ReplicaSettings(Struct, frozen=True):
+    """``token`` returns the secret of the replication token. Without ``copies_tokens``, only policies and roles are copied."""
+
+    primary: str
+    copies_tokens: bool
+    token: Callable[[], str]
+
+
+class AccessControl:
+    """``state`` returns the present state. ``catch_up`` waits until it is as fresh as the leader's. Without ``settings``, access control is
+    off, and every request may do everything. ``clock_ns`` returns nanoseconds since 1970."""
+
+    def __init__(
+        self,
+        datacenter: str,
+        state: Callable[[], CatalogState],
+        catch_up: Callable[[], Awaitable[None]],
+        settings: AccessSettings | None = None,
+        clock_ns: Callable[[], int] = time.time_ns,
+    ) -> None:
+        self.mode = AccessMode.of(enabled=settings is not None, report_only=settings is not None and settings.report_only)
+        self.is_on = settings is not None
+        self.refusal = ""
+        """Why every request is refused; empty if they are not."""
+        self.awaits_restore = False
+        """No token is known yet, because the state is still to be restored from a backup. Set it only before the first request."""
+        self.key_list_policy = settings is not None and settings.key_list_policy
+        self._state = state
+        self._catch_up = catch_up
+        self._reports = settings is not None and settings.report_only
+        self._denies_by_default = settings is not None and settings.denies_by_default
+        self._grants = Grants(datacenter, Level.DENY if self._denies_by_default else Level.WRITE, log.warning, changed_key)
+        self.clock_ns = clock_ns
+        self._callers: dict[str, tuple[Caller, int]] = {}
+        """The caller and the expiration time of each token that was used since the last change."""
+        self._permissions: dict[Hashable, Permissions] = {}
+        """The permissions of these tokens, by their links."""
+        self._as_of: tuple[CatalogState, int] | None = None
+        self._report = Refusals()
+
+    @property
+    def is_open(self) -> bool:
+        """Whether a token without rights is allowed all but access control."""
+        return self._reports or not self._denies_by_default
+
+    def close(self, refusal: str) -> None:
+        """Refuses every request that needs a right, with this reason. An empty one ends that."""
+        self.refusal, self.is_on = refusal, bool(refusal) or self.mode.has_tokens
+
+    async def caller(self, secret: str | None = None) -> Caller:
+        """The caller with this token; by default, that of the present task. Raises ``PermissionDenied`` if the token is unknown or has
+        expired. One that is not known here may be new, so the state first catches up with the leader."""
+        secret = TOKEN.get() if secret is None else secret
+        found = self.caller_now(secret)
+        if found is not None:
+            return found
+        if self.refusal:
+            raise NotServed(self.refusal)
+        if self.awaits_restore:
+            raise NotReady(RESTORING)
+        if self._resolve(secret) is None:
+            await self._catch_up()
+        while (resolved := self._resolve(secret)) is not None:
+            await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
+            if (found := self.caller_now(secret)) is not None:
+                return found
+        if self._reports and (stranger := self._caller_of(self._stranger())) is not None:
+            return stranger
+        raise UnknownToken()
+
+    def caller_now(self, secret: str) -> Caller | None:
+        """``caller`` without waiting. None if the token is unknown, or if one of its policies has to be read first."""
+        if not self.is_on:
+            return unrestricted()
+        if self.refusal:
+            return None
+        state = self._state()
+        as_of = (state, state.topics.of(ACCESS_TOPIC))
+        if as_of != self._as_of or len(self._callers) > MAX_CALLERS:
+            self._callers.clear()
+            self._permissions.clear()
+            self._as_of = as_of
+        known = self._callers.get(secret)
+        if known is not None and (not known[1] or self.clock_ns() < known[1]):
+            return known[0]
+        token = self._valid(digest(secret or ANONYMOUS_SECRET))
+        if token is None or self.awaits_restore:
+            return None
+        permissions = self._permissions.get(token.links)
+        if permissions is None:
+            resolved = expanded(state.store.access, token)
+            permissions = self._grants.permissions(resolved.token, resolved.policies, resolved.roles)
+            if permissions is None:
+                return None
+            self._permissions[token.links] = permissions
+        caller = self._caller_with(token.accessor_id, permissions)
+        caller.name = token.name
+        self._callers[secret] = (caller, token.expiration_time_ns)
+        return caller
+
+    def recheck_in_s(self) -> float | None:
+        """Returns when to check the token of the present task again, although no record changes. None if it never expires."""
+        token = self._state().store.access.tokens.find(digest(TOKEN.get() or ANONYMOUS_SECRET)) if self.is_on else None
+        if token is None or not token.expiration_time_ns:
+            return None
+        left_s = (token.expiration_time_ns - self.clock_ns()) / 1e9
+        return min(abs(left_s) + 0.001, RECHECK_S)  # also soon after the expiry, which the last check may have just missed
+
+    def grants_now(self, secret_digest: bytes) -> TokenGrants | None:
+        """What the token with this digest may do. None if it is unknown or has expired. Raises ``NotReady`` if one of its policies is long
+        and was not read yet: await ``prepare``."""
+        resolved = resolve_digest(self._state().store.access, secret_digest, self.clock_ns())
+        if resolved is None and self._reports:
+            resolved = self._stranger()
+        if resolved is None:
+            return None
+        caller = self._caller_of(resolved)
+        if caller is None:
+            raise NotReady("a policy has not been read yet")
+        return TokenGrants(
+            token=replace(resolved.token, secret_id=""),
+            policies=resolved.policies,
+            roles=resolved.roles,
+            denies_by_default=self._denies_by_default,
+            report_only=self._reports,
+            visible_catalog=visible_set(caller, CATALOG),
+            visible_sessions=visible_set(caller, SESSIONS),
+            visible_keys=visible_set(caller, KEYS),
+        )
+
+    def token_now(self, secret_digest: bytes) -> Token | None:
+        """The token of which ``grants_now`` speaks, as it is stored."""
+        return self._valid(secret_digest) or (self._stranger().token if self._reports else None)
+
+    def linked_ids(self, token: Token) -> frozenset[str]:
+        """The keys of ``ACCESS_TOPIC`` on which the rights of a token depend, without its own."""
+        return linked_ids(self._state().store.access, token)
+
+    async def prepare(self, secret_digest: bytes) -> None:
+        """Reads the policies of the token with this digest."""
+        resolved = resolve_digest(self._state().store.access, secret_digest, self.clock_ns())
+        if resolved is not None and self._caller_of(resolved) is None:
+            await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
+
+    def forget_deleted(self, keys: Collection[str] | None) -> None:
+        """Drops the permissions of deleted tokens and policies. ``keys`` are those of ``ACCESS_TOPIC`` that changed; None: everything."""
+        tables = self._state().store.access
+        for key in [*self._grants.tokens, *self._grants.policies] if keys is None else keys:
+            if key in self._grants.tokens and tables.tokens.find(bytes.fromhex(key)) is None:
+                self._grants.forget_token(key)
+            elif key in self._grants.policies and tables.policies.get(key.lower()) is None:
+                self._grants.forget_policy(key)
+
+    def is_secret(self, text: str) -> bool:
+        """Whether a token has this secret."""
+        return self._resolve(text) is not None
+
+    def _stranger(self) -> ResolvedToken:
+        """Stands for an unknown token in report mode. There is no anonymous token either before the leader has access control."""
+        self._report(f"{UNKNOWN_TOKEN}: a request has an unknown or expired token")
+        return ResolvedToken(Token(ANONYMOUS_TOKEN), (), ())
+
+    def _resolve(self, secret: str) -> ResolvedToken | None:
+        return resolve(self._state().store.access, secret, self.clock_ns())
+
+    def _valid(self, secret_digest: bytes) -> Token | None:
+        token = self._state().store.access.tokens.find(secret_digest)
+        return None if token is None or token.is_expired(self.clock_ns()) else token
+
+    def _caller_of(self, resolved: ResolvedToken) -> Caller | None:
+        permissions = self._grants.permissions(resolved.token, resolved.policies, resolved.roles)
+        return None if permissions is None else self._caller_with(resolved.token.accessor_id, permissions)
+
+    def _caller_with(self, accessor_id: str, permissions: Permissions) -> Caller:
+        level = Level.LIST if self.key_list_policy else Level.READ
+        return ReportingCaller(accessor_id, permissions, self._report, level) if self._reports else Caller(accessor_id, permissions, level)

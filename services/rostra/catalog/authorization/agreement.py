@@ -1,0 +1,176 @@
+"""Closes a catalog without access control while another server, or the gossip role of its node, enforces it. Such a catalog would show
+every record to anybody, and propose anything (docs/design/access-control.md).
+
+The catalog keeps an idle Write stream to each server of the Raft configuration. The Hello has the mode of that server, and the stream ends
+when the server restarts. What callers say about themselves counts for nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.catalog.driver.configurations import Configurations
+from rostra.catalog.federation.datacenters import ConnectElsewhere
+from rostra.common.access.modes import AccessMode, disagreement
+from rostra.common.loop.beats import until_beat_s
+from rostra.common.model.identity import Identity
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient
+from rostra.common.role_clients.consensus import Configuration, ConsensusClient, RaftMember
+from rostra.errors import NotServed, RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+INTERVAL_S: Final = 1.0
+RETRY_S: Final = 0.25
+"""Pause before a server is asked again."""
+
+
+class Server(Struct):
+    """Another server. ``mode`` is its last answer, which also counts while it is down; None: it has given none. ``was_asked``: an attempt
+    has ended."""
+
+    member: RaftMember
+    mode: AccessMode | None = None
+    was_asked: bool = False
+    is_up: bool = False
+
+
+class Surroundings(Struct, frozen=True, kw_only=True):
+    """``has_records``: access control has been on in this cluster. ``node_enforces``: the gossip role of this node has it on. ``close``
+    gets the reason why all requests must be refused, or an empty text when that ends."""
+
+    has_records: Callable[[], bool]
+    node_enforces: Callable[[], bool]
+    is_leader: Callable[[], bool]
+    close: Callable[[str], None]
+    configurations: Configurations | None = None
+
+
+class ServerAgreement:
+    """Runs in a catalog without access control. An ``observer`` also asks the server of its own node."""
+
+    def __init__(
+        self, identity: Identity, consensus: ConsensusClient, connect: ConnectElsewhere, around: Surroundings, *, observer: bool = False
+    ) -> None:
+        self._identity = identity
+        self._consensus = consensus
+        self._connect = connect
+        self._around = around
+        self._observer = observer
+        self._servers: dict[str, Server] = {}
+        self._asked_all = asyncio.Event()
+        self._wake = asyncio.Event()
+        self._has_list = False
+        self._is_alone = False
+        """Whether no other server votes. A server that is still joining cannot know that."""
+        self._is_cleared = False
+        """Whether the other servers have confirmed that access control is off, so that its records are no longer in use."""
+        self._refusal = ""
+
+    async def wait_until_asked(self, timeout_s: float) -> None:
+        """Waits until every other server was asked once since the start. Raises ``NotServed``."""
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self._asked_all.wait()
+        except TimeoutError:
+            raise NotServed(self._undecided) from None
+
+    def decide(self) -> None:
+        """Closes or opens the catalog. Call it when records of access control have changed, before anything is sent."""
+        if self._has_list and all(server.was_asked for server in self._servers.values()):
+            self._asked_all.set()
+            self._is_cleared |= self._is_alone or any(server.mode is not None for server in self._servers.values())
+        refusal = self._find_refusal()
+        if refusal != self._refusal:
+            self._refusal = refusal
+            self._around.close(refusal)
+            self._wake.set()
+
+    def _find_refusal(self) -> str:
+        own = f"catalog of node {self._identity.name}"
+        if self._around.node_enforces():
+            return disagreement(own, f"gossip of node {self._identity.name}")
+        for server in self._enforcing():
+            return disagreement(own, f"catalog of node {server.member.node_name or server.member.address}")
+        return self._undecided if self._around.has_records() and not self._is_cleared else ""
+
+    @property
+    def _undecided(self) -> str:
+        return f"the catalog of node {self._identity.name} lacks the acl block, and no other server has said yet that access control is off"
+
+    def _enforcing(self) -> list[Server]:
+        return [server for server in self._servers.values() if server.mode is AccessMode.ON]
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        following: dict[str, asyncio.Task[None]] = {}
+        logged = ""
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                self._wake.clear()
+                with contextlib.suppress(RostraError):  # the driver also depends on consensus, and logs the reason
+                    has_joined = self._around.is_leader() or self._around.has_records()
+                    # Until the catalog is cleared, the configuration must be newer than ``has_joined``.
+                    reports = self._around.configurations if self._is_cleared and not self._refusal else None
+                    configuration = await (reports or self._consensus).get_configuration(timeout_s=INTERVAL_S)
+                    self._take(configuration, has_joined=has_joined)
+                    await self._hand_over(configuration)
+                for address in following.keys() - self._servers.keys():
+                    following.pop(address).cancel()
+                for address in self._servers.keys() - following.keys():
+                    following[address] = tasks.create_task(self._follow(self._servers[address]), name="catalog: mode of a server")
+                self.decide()
+                if self._refusal != logged and self._asked_all.is_set():
+                    logged = self._refusal
+                    if logged:
+                        log.error("this catalog refuses all requests", extra={"reason": logged})
+                    else:
+                        log.info("this catalog serves requests again")
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(until_beat_s(INTERVAL_S if self._has_list else RETRY_S)):
+                        await self._wake.wait()
+
+    def _take(self, configuration: Configuration, *, has_joined: bool) -> None:
+        others = {each.address: each for each in configuration.members if self._observer or each.node_id != self._identity.id}
+        self._servers = {address: self._servers.get(address) or Server(member) for address, member in others.items()}
+        for address, member in others.items():
+            self._servers[address].member = member
+        self._has_list = True
+        self._is_alone = has_joined and bool(configuration.members) and not any(each.voter for each in others.values())
+
+    async def _hand_over(self, configuration: Configuration) -> None:
+        """A leader that refuses everything would let all sessions expire, because it refuses their renewals too."""
+        successor = next((each.member for each in self._enforcing() if each.member.voter and each.is_up), None)
+        if successor is not None and not self._observer and self._around.is_leader():
+            log.warning("this catalog lacks the acl block: handing over leadership")
+            await self._consensus.transfer_leadership("" if configuration.engine else successor.node_id)  # etcd chooses by itself
+
+    async def _follow(self, server: Server) -> None:
+        while True:
+            with contextlib.suppress(RostraError):
+                async with self._connect(server.member.address, self._identity.datacenter) as channel:
+                    while True:
+                        await self._listen(server, CatalogStreamClient(channel, self._identity, "catalog", access=AccessMode.OFF))
+                        self._asked(server)
+                        await asyncio.sleep(RETRY_S)
+            self._asked(server)
+            await asyncio.sleep(INTERVAL_S)
+
+    async def _listen(self, server: Server, client: CatalogStreamClient) -> None:
+        """Takes the mode of the server, and returns when the stream to it ends."""
+        with contextlib.suppress(RostraError):
+            async with client.write() as stream:
+                server.mode, server.is_up = stream.access, True
+                self._asked(server)
+                await stream.receive()
+        server.is_up = False
+
+    def _asked(self, server: Server) -> None:
+        server.was_asked = True
+        self.decide()

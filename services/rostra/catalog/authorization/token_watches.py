@@ -1,0 +1,193 @@
+"""Tells each Watch stream what its tokens may do, and when that changes. A change costs work only for the tokens that depend on it."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Callable, Collection
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.catalog.authorization.access_control import AccessControl
+from rostra.catalog.authorization.dependents import Dependents
+from rostra.common.loop.time_slices import TimeSlice
+from rostra.common.model.access import ANONYMOUS_SECRET, Token, digest
+from rostra.common.model.proto_access import shared_grants
+from rostra.errors import BadRequest, Busy, NotReady
+from rostra.v1 import catalog_stream_pb2 as pb
+
+MAX_TOKENS: Final = 65_536
+"""Most tokens of one stream, which is more than a hub keeps. Each takes about 700 bytes here."""
+MAX_BATCH: Final = 1024
+"""Most tokens that one request adds, most that it removes, and most in one answer."""
+MAX_ANSWER_BYTES: Final = 256 * 1024
+"""An answer ends when its grants have this size."""
+MAX_KEPT_BYTES: Final = 16 * 1024 * 1024
+"""Most bytes of encoded grants that are kept until a record of access control changes."""
+KEPT_BYTES: Final = 1024
+"""What kept grants take in addition to their encoding."""
+
+
+class SendTokens(Struct, frozen=True):
+    """``size`` counts the bytes of the grants."""
+
+    states: pb.TokenStates
+    size: int
+
+
+class _Shared(Struct, frozen=True):
+    """The encoded grants of all tokens with the same links, and the IDs of the policies and roles that they follow from."""
+
+    data: bytes
+    depends_on: frozenset[str]
+
+
+class _Watched:
+    """One token on one stream. ``timer`` makes it due when the token expires."""
+
+    __slots__ = ("digest", "number", "stream", "timer")
+
+    def __init__(self, stream: StreamTokens, number: int, secret: str) -> None:
+        self.stream = stream
+        self.number = number
+        self.digest = digest(secret or ANONYMOUS_SECRET)
+        self.timer: asyncio.TimerHandle | None = None
+
+
+class TokenWatches:
+    """What the streams of a catalog share. ``index`` returns the log index of the state."""
+
+    def __init__(self, access: AccessControl, index: Callable[[], int]) -> None:
+        self.index = index
+        self._access = access
+        self._dependents: Dependents[_Watched] = Dependents()
+        self._shared: dict[object, _Shared] = {}
+        self._shared_bytes = 0
+        self._pending: dict[_Watched, None] = {}
+        """Tokens with a long policy that has to be read first."""
+        self._preparing: asyncio.Task[None] | None = None
+
+    def changed(self, keys: Collection[str] | None) -> None:
+        """Takes a change of access control. ``keys`` are those of ``ACCESS_TOPIC``; None: everything."""
+        self._forget_shared()
+        for watched in self._dependents.of(keys):
+            watched.stream.mark(watched)
+
+    def describe(self, watched: _Watched, state: pb.TokenState) -> bytes | None:
+        """Fills in the present state of a token, and watches what it follows from. Returns its grants, if it has some."""
+        self._stop_waiting(watched)
+        token = self._access.token_now(watched.digest)
+        try:
+            shared = None if token is None else self._shared_of(token, watched.digest)
+        except NotReady:
+            state.pending, shared = True, None
+            self._pending[watched] = None
+            if self._preparing is None or self._preparing.done():
+                self._preparing = asyncio.get_running_loop().create_task(self._prepare(), name="catalog: long policy")
+        self._dependents.note(watched, (watched.digest.hex(), *(() if shared is None else shared.depends_on)))
+        if token is None or shared is None:
+            return None
+        state.accessor_id, state.expiration_time_ns = token.accessor_id, token.expiration_time_ns
+        if token.expiration_time_ns:
+            left_s = (token.expiration_time_ns - self._access.clock_ns()) / 1e9
+            watched.timer = asyncio.get_running_loop().call_later(left_s, watched.stream.mark, watched)
+        return shared.data
+
+    def forget(self, watched: _Watched) -> None:
+        self._stop_waiting(watched)
+        self._dependents.remove(watched)
+
+    def _stop_waiting(self, watched: _Watched) -> None:
+        self._pending.pop(watched, None)
+        if watched.timer is not None:
+            watched.timer.cancel()
+            watched.timer = None
+
+    def _shared_of(self, token: Token, secret_digest: bytes) -> _Shared | None:
+        shared = self._shared.get(token.links)
+        if shared is None:
+            grants = self._access.grants_now(secret_digest)
+            if grants is None or grants.token.accessor_id != token.accessor_id:  # it has just expired
+                return None
+            if self._shared_bytes > MAX_KEPT_BYTES:
+                self._forget_shared()
+            shared = self._shared[token.links] = _Shared(shared_grants(grants), self._access.linked_ids(token))
+            self._shared_bytes += len(shared.data) + KEPT_BYTES
+        return shared
+
+    def _forget_shared(self) -> None:
+        self._shared.clear()
+        self._shared_bytes = 0
+
+    async def _prepare(self) -> None:
+        while self._pending:
+            watched = next(iter(self._pending))
+            await self._access.prepare(watched.digest)
+            if watched in self._pending:
+                del self._pending[watched]
+                watched.stream.mark(watched)
+
+
+class StreamTokens:
+    """The tokens of one Watch stream. ``wake`` is called when there is something to send. The stream must send all that ``turn`` returns
+    before it answers a barrier."""
+
+    def __init__(self, watches: TokenWatches, wake: Callable[[], None]) -> None:
+        self._watches = watches
+        self._wake = wake
+        self._tokens: dict[int, _Watched] = {}
+        self._due: dict[_Watched, None] = {}
+
+    @property
+    def is_quiet(self) -> bool:
+        """Whether nothing is left to send."""
+        return not self._due
+
+    def take(self, request: pb.WatchTokens) -> None:
+        """Raises ``BadRequest`` or ``Busy``, which must end the stream."""
+        if max(len(request.add), len(request.remove)) > MAX_BATCH:
+            raise BadRequest(f"tokens.add and tokens.remove have at most {MAX_BATCH} items each", field="tokens")
+        for number in request.remove:
+            self._remove(number)
+        for each in request.add:
+            self._remove(each.number)
+            if len(self._tokens) >= MAX_TOKENS:
+                raise Busy(f"a stream watches at most {MAX_TOKENS} tokens")
+            watched = self._tokens[each.number] = _Watched(self, each.number, each.secret)
+            self.mark(watched)
+
+    def mark(self, watched: _Watched) -> None:
+        """Sends the state of a token in one of the next turns."""
+        if not self._due:
+            self._wake()
+        self._due[watched] = None
+
+    def turn(self) -> SendTokens | None:
+        """The next message, or None if nothing is due."""
+        if not self._due:
+            return None
+        message, time_slice, size = pb.TokenStates(index=self._watches.index()), TimeSlice(), 0
+        places: dict[bytes, int] = {}
+        for watched in tuple(itertools.islice(self._due, MAX_BATCH)):
+            del self._due[watched]
+            state = message.states.add(number=watched.number)
+            if (grants := self._watches.describe(watched, state)) is not None:
+                if grants not in places:
+                    message.grants.append(grants)
+                    places[grants] = len(message.grants)
+                    size += len(grants)
+                state.grants = places[grants]
+            if size >= MAX_ANSWER_BYTES or time_slice.is_over():
+                break
+        return SendTokens(message, size)
+
+    def close(self) -> None:
+        for number in tuple(self._tokens):
+            self._remove(number)
+
+    def _remove(self, number: int) -> None:
+        watched = self._tokens.pop(number, None)
+        if watched is not None:
+            self._due.pop(watched, None)
+            self._watches.forget(watched)

@@ -1,0 +1,317 @@
+"""Chooses the server of another datacenter to which this catalog forwards (docs/design/failover.md#between-datacenters).
+
+A *route* is a Watch stream without topics. Its reports and barriers show whether that server is up to date, and ``Failover`` decides as it
+does for a hub. All that is forwarded goes to the route's server, and ends when the route leaves it. The callers then ask again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import math
+import random
+from collections import deque
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator, Sequence
+from typing import Any, Final
+
+from grpc import aio
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.common.loop.until_first_ends import run_until_first_ends
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.identity import Identity
+from rostra.common.model.servers import DatacenterHealth
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
+from rostra.common.role_clients.messages import IDLE_REPORT_S, BarrierAnswer, BarrierRequest, Pace
+from rostra.errors import FOR_CLIENTS, NoPath
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Demand, Reason, State
+from rostra.views.failover.driver import FailoverDriver, receive_report
+from rostra.views.failover.upstreams import Upstream
+from rostra.views.limits import HubLimits
+
+LIMITS: Final = HubLimits(election_s=2.0)
+"""Less than for a hub: a barrier may come a second after the fault, and the callers have to ask again after the move."""
+BARRIER_S: Final = 1.0
+"""Pause between two barriers. Reports alone would not show a server whose log hangs."""
+UNUSED_S: Final = 60.0
+"""A route is unused after this time without a call. It then closes, unless it is kept."""
+UNUSED_BARRIER_S: Final = 5.0
+"""Pause between two barriers of an unused route."""
+OPENING_S: Final = 3.0
+"""Time that a new route may take for TCP, TLS, its Hello and its first barrier."""
+CALLS_PER_CHANNEL: Final = 900
+"""A server accepts 1000 calls on one connection, and lets further ones wait."""
+_LOOK_S: Final = 0.02
+
+
+class _Channel(Struct, eq=False):
+    channel: aio.Channel
+    calls: int = 0
+    """Calls and streams that are open on it."""
+
+
+class DatacenterRoute:
+    """The route to one datacenter. ``connect`` makes a channel to one of its servers. It is the ``Upstreams`` and the ``Watcher`` of its
+    ``FailoverDriver``."""
+
+    def __init__(self, identity: Identity, datacenter: str, connect: Callable[[str], aio.Channel], rng: random.Random) -> None:
+        self.is_closed = False
+        """Whether it takes no more calls."""
+        self.is_kept = False
+        """Whether it stays open while it is unused."""
+        self._identity = identity
+        self._datacenter = datacenter
+        self._connect = connect
+        self._rng = rng
+        self._clock = asyncio.get_running_loop().time
+        self._driver = FailoverDriver(self, self, LIMITS, rng)
+        self._failover = self._driver.failover
+        self._upstreams: Sequence[Upstream] = ()
+        """The servers that are alive in the WAN pool."""
+        self._channels: dict[str, list[_Channel]] = {}
+        """By address. The first one also has the route's own stream."""
+        self._connections: dict[str, Connection] = {}
+        """By address: the calls that end when the route leaves that server."""
+        self._numbers = itertools.count(1)
+        """The numbers of barriers."""
+        self._used_at = -math.inf
+        """When a call or a request on a stream was last seen."""
+        self._used = asyncio.Event()
+        """Ends the long pause of an unused route."""
+        self._is_idle = False
+        """Whether the server was told that it may report less often."""
+        self._created_at = self._clock()
+        self.due_at = self._created_at
+        """When the barrier after the last confirmed one is due. An outage counts from this time."""
+        self._round_trips: deque[float] = deque(maxlen=5)
+        """The durations of the last confirmed barriers."""
+        self._sent_at = 0.0
+        """When the last barrier was sent to the chosen server."""
+        self._unconfirmed_at = math.inf
+        """Since when a barrier is unanswered; infinite if none is."""
+
+    @property
+    def server(self) -> str:
+        """The address of the chosen server; empty if there is none."""
+        return self._failover.server
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the leader there has just confirmed that the chosen server is up to date."""
+        return self._driver.connection is not None and self._clock() < self._unconfirmed_at + LIMITS.election_s
+
+    @property
+    def round_trip_s(self) -> float:
+        """The shortest recent barrier, because a longer one has also waited for the leader. 0 before the first one."""
+        return min(self._round_trips, default=0.0)
+
+    def health(self) -> DatacenterHealth:
+        """The datacenter is up while its leader confirms the barriers."""
+        if not self._upstreams:
+            return DatacenterHealth("none of its servers is known to be alive")
+        if self._driver.connection is None:
+            return DatacenterHealth(str(self._driver.error()).replace(FOR_CLIENTS, "").replace("no catalog answers this agent: ", ""))
+        if not self._round_trips or self._clock() >= self.due_at + LIMITS.election_s + self.round_trip_s:
+            return DatacenterHealth(f"the server at {self.server} has no leader, or does not respond")
+        return DatacenterHealth(round_trip_s=self.round_trip_s)
+
+    async def opened(self) -> None:
+        """Waits while a new route makes its first connection."""
+        while not (self.server or self.is_closed) and self._clock() < self._created_at + OPENING_S:  # noqa: ASYNC110 (as in ``chosen``)
+            await asyncio.sleep(_LOOK_S)
+
+    def take(self, addresses: Sequence[str]) -> None:
+        """Takes the living servers. Raises the error of ``connect``."""
+        for address in addresses:
+            if address not in self._channels:
+                self._channels[address] = [_Channel(self._connect(address))]
+        self._upstreams = [Upstream(address, self._channels[address][0].channel) for address in addresses]
+
+    @contextlib.asynccontextmanager
+    async def chosen(self) -> AsyncIterator[tuple[Connection, aio.Channel]]:
+        """The server for one call, and a channel to it. Waits while the other servers are tried. If none takes a Watch stream, any is
+        used: it may still answer this call, or says why not. Raises ``NoPath``."""
+        failover = self._failover
+        while failover.state is not State.STAYING and not failover.is_exhausted and not self.is_closed:
+            self._note_use()
+            await asyncio.sleep(_LOOK_S)
+        if self.is_closed or not (failover.server or self._upstreams):
+            raise NoPath
+        address = failover.server or self._rng.choice(self._upstreams).address
+        with self.channel_to(address) as channel:
+            if address not in self._connections:
+                self._connections[address] = Connection(Upstream(address, channel))
+            yield self._connections[address], channel
+
+    @contextlib.contextmanager
+    def channel_to(self, address: str) -> Iterator[aio.Channel]:
+        """A channel with room for one more call. Raises ``NoPath`` if the server is gone."""
+        channels = self._channels.get(address)
+        if channels is None:
+            raise NoPath
+        if (free := next((each for each in channels if each.calls < CALLS_PER_CHANNEL), None)) is None:
+            channels.append(free := _Channel(self._connect(address)))
+        self._note_use()
+        free.calls += 1
+        try:
+            yield free.channel
+        finally:
+            self._note_use()
+            free.calls -= 1
+
+    async def noting_use(self, requests: AsyncIterable[Any]) -> AsyncIterator[Any]:
+        """Yields the requests of a forwarded stream. Each counts as a use of the route."""
+        async for request in requests:
+            self._note_use()
+            yield request
+
+    def _note_use(self) -> None:
+        if self._is_unused():
+            self._failover.woke(self._clock())
+            self._driver.wake()
+        self._used_at = self._clock()
+        self._used.set()
+
+    def translate_request(self, request: Any) -> Any:
+        """Returns the request as the other side expects it. Only a link can have another name there."""
+        return request
+
+    def translate_response(self, response: Any) -> Any:
+        """Returns the response as callers in this datacenter expect it."""
+        return response
+
+    async def run(self) -> None:
+        """Runs until it is unused, closed or cancelled."""
+        try:
+            await run_until_first_ends(route_failover=self._driver.run(), route_channels=self._sweep())
+        finally:
+            await self.close()
+
+    async def close(self) -> None:
+        """Ends all calls."""
+        self.is_closed, self._upstreams = True, ()
+        await self._close_channels(but=set())
+
+    async def _sweep(self) -> None:
+        """Closes the channels to servers that are gone. Returns when the route is neither used nor kept."""
+        while not self.is_closed:
+            await self._close_channels(but={self.server, *self._failover.attempts, *(each.address for each in self._upstreams)})
+            if not self._upstreams and self._driver.connection is None:  # its callers ask again, and learn that there is no path
+                self._leave(self.server, Reason.SILENT)
+            await asyncio.sleep(self._pause_s())
+            self.is_closed |= self._is_unused() and not self.is_kept
+
+    def _is_unused(self) -> bool:
+        has_calls = any(each.calls for channels in self._channels.values() for each in channels)
+        return not has_calls and self._clock() >= self._used_at + UNUSED_S
+
+    def _pause_s(self) -> float:
+        return UNUSED_BARRIER_S if self._is_unused() else BARRIER_S
+
+    async def _close_channels(self, but: set[str]) -> None:
+        gone = self._channels.keys() - but
+        for address in gone:
+            self._leave(address, Reason.SILENT)
+        for each in [each for address in gone for each in self._channels.pop(address)]:
+            await each.channel.close()
+
+    def _leave(self, address: str, reason: Reason) -> None:
+        if (connection := self._connections.pop(address, None)) is not None:
+            connection.end(reason)
+
+    # Upstreams
+
+    def candidates(self) -> Sequence[Upstream]:
+        return self._upstreams
+
+    def sought(self) -> Sequence[str]:
+        return ()
+
+    def population(self) -> int:
+        return 0
+
+    # Watcher
+
+    def demand(self, now: float) -> Demand:
+        """A move ends all forwarded streams. So the route makes none by choice, and is in a hurry only once it has a doubt."""
+        waits = self._failover.state is not State.STAYING
+        lacks_server = not self.server or (waits and self._failover.reason is Reason.SILENT)
+        return Demand(is_idle=self._is_unused() and not lacks_server, waits=waits, oldest_at=self._unconfirmed_at, may_choose=False)
+
+    def new_stream(self, upstream: Upstream) -> WatchStream:
+        return CatalogStreamClient(upstream.channel, self._identity, "catalog", self._datacenter).watch()
+
+    def accept(self, upstream: Upstream, stream: WatchStream) -> None:
+        """Every server fits: the route reads nothing from it."""
+
+    async def first_report(self, stream: WatchStream) -> Contact:
+        """A report that shows a leader counts only after a barrier: a leader whose consensus hangs goes on reporting that it leads."""
+        report = await receive_report(stream)
+        if not report.known_leader or report.hindrance:
+            return report
+        sent_at = self._clock()
+        await stream.send(self._next_barrier())
+        while not isinstance(event := await stream.receive(), BarrierAnswer):
+            report = event if isinstance(event, Contact) else report
+        if event.error is not None:
+            return replace(report, hindrance=str(event.error))
+        self._confirm(sent_at)
+        return report
+
+    def connection_changed(self) -> None:
+        """Calls stay with a silent server while there is no better one, so they survive a short break of the network."""
+
+    async def serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
+        for address in self._connections.keys() - {upstream.address}:
+            self._leave(address, Reason.BEHIND)
+        answered = asyncio.Event()
+        try:
+            await run_until_first_ends(route_receiver=self._receive(stream, report, answered), route_sender=self._send(stream, answered))
+        finally:
+            self._unconfirmed_at = math.inf
+            self._is_idle = False
+            self._leave(upstream.address, Reason.ENDED if self.server in ("", upstream.address) else self._failover.reason)
+
+    def _confirm(self, sent_at: float) -> None:
+        self._round_trips.append(self._clock() - sent_at)
+        if self._upstreams:  # otherwise calls are refused, although this stream works
+            self.due_at = self._clock() + self._pause_s()
+
+    def _next_barrier(self) -> BarrierRequest:
+        return BarrierRequest(next(self._numbers), Consistency.DEFAULT, LIMITS.election_s)
+
+    def _pace(self) -> list[Pace]:
+        """Returns the request for another report interval, if one is due."""
+        was_idle, self._is_idle = self._is_idle, self._is_unused()
+        if self._is_idle == was_idle:
+            return []
+        return [Pace(round(1000 * IDLE_REPORT_S) if self._is_idle else 0)]
+
+    async def _send(self, stream: WatchStream, answered: asyncio.Event) -> None:
+        while True:
+            answered.clear()
+            self._sent_at = self._clock()
+            self._unconfirmed_at = min(self._unconfirmed_at, self._sent_at)
+            await stream.send(*self._pace(), self._next_barrier())
+            await answered.wait()
+            if not self._is_unused():
+                await asyncio.sleep(BARRIER_S)
+                continue
+            self._used.clear()
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._used.wait(), UNUSED_BARRIER_S)
+
+    async def _receive(self, stream: WatchStream, event: object, answered: asyncio.Event) -> None:
+        while True:
+            self._driver.heard(self._clock())
+            if isinstance(event, Contact):
+                self._driver.reported(event, self._clock())
+            elif isinstance(event, BarrierAnswer):
+                answered.set()
+                if event.error is None:
+                    self._unconfirmed_at = math.inf
+                    self._confirm(self._sent_at)
+            event = await stream.receive()

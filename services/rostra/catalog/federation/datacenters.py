@@ -1,0 +1,423 @@
+"""Forwards requests for other datacenters to one of their servers. The WAN pool shows which datacenters and servers there are.
+Links add further ones. ``datacenter_route`` chooses the server.
+
+https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import enum
+import math
+import random
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, Protocol, TypeVar
+
+from grpc import aio
+
+from rostra.catalog.federation.datacenter_route import DatacenterRoute
+from rostra.catalog.federation.link_route import LinkRoute, OutgoingLink
+from rostra.common.listener.rated_methods import OPERATIONS
+from rostra.common.listener.rates import Operation
+from rostra.common.loop.back_off import BackOff
+from rostra.common.loop.stream_tasks import StreamTasks, write_all
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.identity import Identity
+from rostra.common.model.links import LinkState
+from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
+from rostra.common.model.nearness import distances_from
+from rostra.common.model.servers import Datacenter, DatacenterHealth, is_server, server_address
+from rostra.common.role_clients.gossip import WAN, MemberEvent, Members
+from rostra.common.rpc.first_answer import first_answer
+from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, readable
+from rostra.errors import BadRequest, NoLeader, NoPath, RostraError, Unavailable, UnknownOutcome
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Reason
+
+SERVERS_ASKED: Final = 3
+"""Most servers of a datacenter that are asked the same."""
+NO_POOL_S: Final = 5.0
+"""Pause before gossip without a WAN pool is asked again."""
+
+ConnectElsewhere = Callable[[str, str], aio.Channel]
+"""Makes a channel to a server from its HOST:PORT and its datacenter."""
+
+Stub = Callable[[aio.Channel], Any]
+"""A generated stub class."""
+RemoteMethod = Callable[[aio.Channel], Callable[..., Any]]
+"""Returns the method of a stub on this channel: ``lambda channel: SnapshotServiceStub(channel).SaveSnapshot``."""
+
+T = TypeVar("T")
+
+
+class CallKind(enum.Enum):
+    """What becomes of a forwarded call when the route leaves its server."""
+
+    REPEATABLE = enum.auto()
+    """It ends with ``Unavailable``, and its caller asks again."""
+    WRITE = enum.auto()
+    """It ends with ``UnknownOutcome``. Only a caller with a request ID asks again."""
+    BACKUP = enum.auto()
+    """It stays. A large backup can fill the network or the server, and so cause the move itself."""
+
+
+def nowhere(address: str, datacenter: str) -> aio.Channel:
+    """The ``ConnectElsewhere`` of a catalog that cannot reach other servers. Raises ``NoPath``."""
+    raise NoPath
+
+
+class Gossip(Protocol):
+    """The part of ``GossipClient`` that ``DatacenterRouter`` needs."""
+
+    async def list_members(self, pool: str = ...) -> tuple[Sequence[Member], bool]: ...
+
+    async def list_coordinates(self, pool: str = ...) -> Mapping[str, Coordinate]: ...
+
+    def watch_members(self, pool: str = ...) -> AsyncIterator[MemberEvent]: ...
+
+
+class DatacenterRouter:
+    """Finds the other datacenters, and keeps a route open to each one."""
+
+    def __init__(self, identity: Identity, gossip: Gossip, connect: ConnectElsewhere, rng: random.Random) -> None:
+        self._identity = identity
+        self._gossip = gossip
+        self._connect = connect
+        self._rng = rng
+        self._routes: dict[str, DatacenterRoute] = {}
+        """By the name of the datacenter, in lower case."""
+        self._new_routes: asyncio.Queue[DatacenterRoute] = asyncio.Queue()
+        """Those that do not run yet: at most one for each datacenter."""
+        self._links: dict[str, LinkRoute] = {}
+        """By name. A link hides a WAN datacenter of the same name."""
+        self._wan: Sequence[Datacenter] = ()
+        """Empty until gossip has responded."""
+        self._told: Sequence[Datacenter] = ()
+        self._tell: Callable[[Sequence[Datacenter]], None] | None = None
+
+    @property
+    def own(self) -> str:
+        """The datacenter of this server."""
+        return self._identity.datacenter
+
+    def is_remote(self, datacenter: str) -> bool:
+        """Whether requests for ``datacenter`` must be forwarded. An empty name means this datacenter."""
+        return datacenter.lower() not in ("", self._identity.datacenter.lower())
+
+    def is_link(self, datacenter: str) -> bool:
+        return datacenter.lower() in self._links
+
+    def is_refused(self, datacenter: str) -> bool:
+        """Whether it is a link that its provider has revoked."""
+        return self.is_link(datacenter) and self._links[datacenter.lower()].link.state is LinkState.REFUSED
+
+    def take_links(self, links: Sequence[OutgoingLink], connect: Callable[[OutgoingLink, str], aio.Channel]) -> None:
+        """Keeps a route for each of these links, and ends the calls of all others. ``connect`` makes a filtered channel to an address."""
+        former, self._links = self._links, {}
+        for link in links:
+            if not self.is_remote(link.name):  # a backup was restored under the name of one of its links
+                continue
+            old = former.get(link.name)
+            if old is not None and old.fits(link):
+                route = former.pop(link.name)
+            else:
+                route = LinkRoute(self._identity, link, partial(connect, link), self._rng, self._announce)
+                if old is not None and old.link is link:
+                    route.due_at = old.due_at
+                self._new_routes.put_nowait(route)
+            route.update_servers()
+            self._links[link.name] = route
+        for route in former.values():
+            route.retire()
+        self._announce()
+
+    async def list(self) -> Sequence[Datacenter]:
+        """The WAN datacenters and then the links, each nearest first."""
+        wan = await self._list_wan()
+        return self._with_links(wan, sorted(self._links.values(), key=lambda route: route.health().round_trip_s or math.inf))
+
+    def _with_links(self, wan: Sequence[Datacenter], links: Iterable[LinkRoute]) -> Sequence[Datacenter]:
+        return [*(each for each in wan if not self.is_link(each.name)), *(route.describe() for route in links)]
+
+    def _announce(self) -> None:
+        """Passes a changed list to the callback of ``follow``. Links do not wait for gossip."""
+        if self._tell is None or not (self._wan or self._links or self._told):
+            return
+        found = self._with_links(self._wan or [Datacenter(self.own)], self._links.values())
+        if found != self._told:
+            self._told = found
+            self._tell(found)
+
+    async def _list_wan(self) -> Sequence[Datacenter]:
+        """The WAN datacenters, nearest first. While gossip does not answer, returns its last list, or raises if there is none."""
+        own = self._identity.datacenter
+        try:
+            members, _ = await self._gossip.list_members(WAN)
+            coordinates = await self._gossip.list_coordinates(WAN)
+        except BadRequest:  # there is no WAN pool
+            return [Datacenter(own)]
+        except RostraError:
+            if not self._wan:
+                raise
+            return self._wan
+        return by_distance(own, f"{self._identity.name}.{own}", members, coordinates)
+
+    async def follow(self, tell: Callable[[Sequence[Datacenter]], None]) -> None:
+        """Calls ``tell`` with the datacenters whenever one of them or one of their servers comes or goes. They are in order of name, this
+        one first. While gossip does not answer, the last list stays valid. Runs until cancelled."""
+        back_off = BackOff(self._rng)
+        self._tell, self._told = tell, ()
+        self._announce()
+
+        def take(members: Sequence[Member]) -> None:
+            if (found := by_distance(self.own, "", members, {})) != self._wan:
+                self._wan = found
+                self._keep_routes(found)
+                self._announce()
+
+        while True:
+            known: dict[str, Member] = {}
+            try:
+                async for event in self._gossip.watch_members(WAN):
+                    back_off.reset()
+                    if isinstance(event, Members):
+                        known = {member.name: member for member in event.members}
+                    elif isinstance(event, MemberChange):
+                        known[event.member.name] = event.member
+                        if event.kind is MemberChangeKind.REAPED:
+                            del known[event.member.name]
+                    take(tuple(known.values()))
+            except BadRequest:  # there is no WAN pool, but gossip may be restarted with one
+                take(())
+                await asyncio.sleep(NO_POOL_S)
+            except RostraError:
+                pass
+            await asyncio.sleep(back_off.next_delay_s())
+
+    async def node_coordinates(self) -> Mapping[str, Coordinate]:
+        """The coordinates of this datacenter's members, by name. Raises ``Unavailable``."""
+        return await self._gossip.list_coordinates()
+
+    async def forward(self, method: RemoteMethod, request: Any, datacenter: str, timeout_s: float | None, kind: CallKind) -> Any:
+        """Forwards a unary call to the chosen server of ``datacenter``, and returns its answer. Raises ``NoPath``."""
+        route = await self._route(datacenter)
+        async with route.chosen() as (connection, channel):
+            return await _follow(connection, kind, _call(route, method(channel), request, timeout_s))
+
+    async def ask_soon(self, method: RemoteMethod, request: Any, datacenter: str, within_s: float) -> Any:
+        """``forward`` for a read that has less time than a route needs to move: also asks further servers if the chosen one fails or
+        does not answer soon. Their answers count only if ``meta`` shows a leader. Two round trips are added to ``within_s``."""
+        route = await self._route(datacenter)
+        try:
+            return await self._ask_several(route, method, request, within_s)
+        except RostraError:
+            if not route.is_closed:
+                raise
+        return await self._ask_several(await self._route(datacenter), method, request, within_s)  # a new certificate has replaced the route
+
+    async def _ask_several(self, route: DatacenterRoute, method: RemoteMethod, request: Any, within_s: float) -> Any:
+        await route.opened()
+        within_s += 2 * route.round_trip_s
+
+        async def ask_chosen() -> Any:
+            async with route.chosen() as (connection, channel):
+                return await _follow(connection, CallKind.REPEATABLE, _call(route, method(channel), request, within_s))
+
+        async def ask_other(address: str) -> Any:
+            with route.channel_to(address) as channel:
+                answer = await _call(route, method(channel), request, within_s)
+            if not answer.meta.known_leader:
+                raise NoLeader
+            return answer
+
+        others = [each.address for each in route.candidates() if each.address != route.server]
+        spares = [partial(ask_other, address) for address in self._rng.sample(others, min(SERVERS_ASKED - 1, len(others)))]
+        return await first_answer([ask_chosen, *spares], next_after_s=within_s / SERVERS_ASKED, within_s=within_s)
+
+    async def forward_stream(
+        self, method: RemoteMethod, datacenter: str, first: Any, more: Any = None, kind: CallKind = CallKind.REPEATABLE
+    ) -> AsyncGenerator[Any, None]:
+        """Forwards ``first``, or a stream of ``first`` and then ``more``, to the chosen server of ``datacenter``, and yields its answers.
+        Raises ``NoPath``."""
+        route = await self._route(datacenter)
+        first = route.translate_request(first)
+        async with route.chosen() as (connection, channel):
+            call = method(channel)(first) if more is None else method(channel)()
+            try:
+                async with StreamTasks() as stream_tasks:
+                    if more is not None:
+                        await _follow(connection, kind, call.write(first))
+                        stream_tasks.start(write_all(route.noting_use(more), call), f"catalog: requests to {datacenter}")
+                    while (answer := await _follow(connection, kind, call.read())) is not aio.EOF:
+                        yield route.translate_response(readable(answer))
+            except aio.AioRpcError as error:
+                raise error_from_rpc(error) from None
+            finally:
+                call.cancel()
+
+    def is_confirmed(self, datacenter: str) -> bool:
+        """Whether the leader of ``datacenter`` has just confirmed that the server to which calls go is up to date."""
+        route = self._routes.get(datacenter.lower())
+        return route is not None and route.is_confirmed
+
+    def health(self, datacenter: str) -> DatacenterHealth | None:
+        """Whether this server reaches ``datacenter``. None if it has no route there, as for its own one."""
+        route = self._links.get(datacenter.lower()) or self._routes.get(datacenter.lower())
+        return route.health() if route is not None else None
+
+    def kept_routes(self) -> Mapping[str, DatacenterRoute]:
+        """The route to each other datacenter that is listed, by its name in lower case."""
+        return {name: route for name, route in (self._routes | self._links).items() if route.is_kept}
+
+    async def run(self) -> None:
+        """Runs the routes until cancelled. So none of them inherits the token of a request."""
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                route = await self._new_routes.get()
+                tasks.create_task(route.run(), name="catalog: route to another datacenter")
+
+    async def close(self) -> None:
+        """Ends all forwarded calls."""
+        for route in (*self._routes.values(), *self._links.values()):
+            await route.close()
+
+    async def _route(self, datacenter: str) -> DatacenterRoute:
+        """The route to a datacenter. Raises ``NoPath`` if that has no living server."""
+        name = datacenter.lower()
+        while (link_route := self._links.get(name)) is not None:
+            await link_route.opened()
+            if link_route is self._links.get(name):  # a new certificate replaces the route
+                link_route.check()
+                return link_route
+        there = next((each for each in await self.list() if each.name.lower() == name), None)
+        if there is None or not there.servers:
+            raise NoPath
+        route = self._open(there)
+        route.take(there.servers)
+        return route
+
+    def _open(self, there: Datacenter) -> DatacenterRoute:
+        route = self._routes.get(there.name.lower())
+        if route is None or route.is_closed:
+            route = DatacenterRoute(self._identity, there.name, lambda address: self._connect(address, there.name), self._rng)
+            self._routes[there.name.lower()] = route
+            self._new_routes.put_nowait(route)
+        return route
+
+    def _keep_routes(self, datacenters: Sequence[Datacenter]) -> None:
+        """Keeps a route to each of these. The other routes close when their calls have ended."""
+        others = {each.name.lower(): each for each in datacenters if self.is_remote(each.name)}
+        self._routes = {name: route for name, route in self._routes.items() if not route.is_closed}
+        for there in others.values():
+            self._open(there)
+        for name, route in self._routes.items():
+            route.is_kept = name in others
+            with contextlib.suppress(RostraError):  # the route shows as down, and the next call gets the error
+                route.take(others[name].servers if route.is_kept else ())
+
+
+async def _follow(connection: Connection, kind: CallKind, answer: Awaitable[T]) -> T:
+    """Returns the answer, unless the route leaves the server first."""
+    match kind:
+        case CallKind.REPEATABLE:
+            return await connection.follow(answer, Reason.ENDED)
+        case CallKind.WRITE:
+            try:  # a server that stops has ended the route's stream, and still answers its open requests
+                return await connection.follow(answer, Reason.LATE)
+            except Unavailable as error:
+                if type(error) is not Unavailable:  # the more exact errors say what was done
+                    raise
+                raise UnknownOutcome(f"the request was forwarded, but {error}; it may or may not have been applied") from None
+        case CallKind.BACKUP:
+            return await answer
+
+
+async def _call(route: DatacenterRoute, call: Callable[..., Any], request: Any, timeout_s: float | None) -> Any:
+    try:
+        return route.translate_response(readable(await call(route.translate_request(request), timeout=timeout_s)))
+    except CALL_FAILURES as failure:
+        raise error_from_failure(failure) from None
+
+
+def by_distance(own: str, node: str, members: Sequence[Member], coordinates: Mapping[str, Coordinate]) -> Sequence[Datacenter]:
+    """The datacenters, by the median round trip from ``node`` to their living servers. ``own`` is first. Those without coordinates
+    follow the others, and those whose servers have all failed are last."""
+    distance = distances_from(node, coordinates)
+    servers: dict[str, list[str]] = {own: []}
+    trips: dict[str, list[float]] = {}
+    for member in sorted(members, key=lambda member: member.name):
+        datacenter = member.tags.get("dc", "")
+        if not is_server(member.tags, datacenter):
+            continue
+        if member.status is MemberStatus.FAILED:
+            servers.setdefault(datacenter, [])
+        elif member.status is MemberStatus.ALIVE:
+            servers.setdefault(datacenter, []).append(server_address(member))
+            trips.setdefault(datacenter, []).append(distance(member.name) if distance is not None else math.inf)
+    others = sorted(trips.keys() - {own}, key=lambda datacenter: (_median(trips[datacenter]), datacenter))
+    failed = sorted(servers.keys() - trips.keys() - {own})
+    return [Datacenter(datacenter, servers[datacenter]) for datacenter in (own, *others, *failed)]
+
+
+def _median(trips: Sequence[float]) -> float:
+    import statistics  # only a cluster of several datacenters pays for it
+
+    return statistics.median(trips)
+
+
+UnaryMethod = Callable[[Any, Any, Any], Awaitable[Any]]
+StreamMethod = Callable[[Any, Any, Any], AsyncIterator[Any]]
+
+
+def in_any_datacenter(stub: Stub, as_forwarded: Callable[[Any], Any] = lambda request: request) -> Callable[[UnaryMethod], UnaryMethod]:
+    """Decorates a unary method of a servicer that has ``datacenters``: forwards requests for another datacenter to a server there.
+    ``stub`` is the generated stub class of the service. The datacenter is in the header of the request. ``as_forwarded`` returns
+    the request to forward."""
+
+    def decorate(method: UnaryMethod) -> UnaryMethod:
+        remote, kind = _same_method(stub, method), _kind_of(stub, method)
+
+        async def answer(servicer: Any, request: Any, context: Any) -> Any:
+            datacenters: DatacenterRouter = servicer.datacenters
+            datacenter = request.header.datacenter
+            if not datacenters.is_remote(datacenter):
+                return await method(servicer, request, context)
+            return await datacenters.forward(remote, as_forwarded(request), datacenter, context.time_remaining(), kind)
+
+        return answer
+
+    return decorate
+
+
+def stream_in_any_datacenter(stub: Stub) -> Callable[[StreamMethod], StreamMethod]:
+    """``in_any_datacenter`` for a method that answers one request with a stream."""
+
+    def decorate(method: StreamMethod) -> StreamMethod:
+        remote, kind = _same_method(stub, method), _kind_of(stub, method)
+
+        def answer(servicer: Any, request: Any, context: Any) -> AsyncIterator[Any]:
+            datacenters: DatacenterRouter = servicer.datacenters
+            datacenter = request.header.datacenter
+            if not datacenters.is_remote(datacenter):
+                return method(servicer, request, context)
+            return datacenters.forward_stream(remote, datacenter, request, kind=kind)
+
+        return answer
+
+    return decorate
+
+
+def _kind_of(stub: Stub, method: Callable[..., Any]) -> CallKind:
+    service, name = stub.__name__.removesuffix("Stub"), method.__name__
+    if service == "SnapshotService":
+        return CallKind.BACKUP
+    may_write = OPERATIONS.get(f"/rostra.v1.{service}/{name}") in (Operation.WRITE, Operation.OPERATOR)
+    return CallKind.WRITE if may_write and not name.startswith(("Get", "List")) else CallKind.REPEATABLE
+
+
+def _same_method(stub: Stub, method: Callable[..., Any]) -> RemoteMethod:
+    """The method of the stub with the name of this method of a servicer. gRPC gives both the same name."""
+    name = method.__name__
+    return lambda channel: getattr(stub(channel), name)

@@ -1,0 +1,341 @@
+"""The publishers of one topic: one for the whole of it, and one for each part that some tokens see (docs/design/access-control.md).
+
+Visible sets that hide the same entries share a part. When a change brings an entry that only some of them may see, the part is divided
+before the change is published. Their watchers do not notice that.
+
+The feeds of a large topic are loaded in steps, one feed after the other. Each waits with an empty publisher until it has its entries.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec import Struct, field
+
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.topic_types import changed_key_entries, key_entries, topic_entries, topic_entry
+from rostra.catalog.store.topic_walks import in_key_order, is_large, walk
+from rostra.catalog.store.visibility import rules_below, sees_key, shows
+from rostra.catalog.topics.publisher import Audience, Encode, Feed, Publisher, Snapshot
+from rostra.common.access.caller import Caller
+from rostra.common.model.proto_topics import entry_to_proto
+from rostra.common.model.topics import KEY_KINDS, SOME_SESSIONS, Entry, Topic, TopicKind
+from rostra.errors import Busy
+from rostra.v1 import catalog_stream_pb2
+
+NO_ROOM: Final = "the server has no memory left for another part of a topic: too many tokens see different parts of the catalog"
+SILENT_RENAMES: Final = SOME_SESSIONS | {TopicKind.SESSIONS, TopicKind.CHECKS}
+"""A new name of a node or service changes who may see entries of these topics, but not their index."""
+
+
+def encode_entry(entry: Entry) -> bytes:
+    """Encodes an entry as the field ``entries`` of ``TopicSnapshot`` and ``TopicDelta``, which has the same number in both. So encoded
+    entries can be concatenated, and either message can merge them."""
+    return catalog_stream_pb2.TopicDelta(entries=[entry_to_proto(entry)]).SerializeToString()
+
+
+class KeyPublisher(Publisher):
+    """Publishes a topic of keys without a copy of them: a snapshot is read from the state, while the state changes. ``read`` returns the
+    present entries in order; they must not follow later changes."""
+
+    def __init__(self, topic: Topic, index: int, read: Callable[[], Iterator[Entry]], encode: Encode) -> None:
+        super().__init__(topic, index, (), encode)
+        self._read = read
+
+    def snapshot(self) -> Snapshot:
+        """Returns a snapshot of the current state, which can be sent in parts while the topic changes."""
+        return Snapshot(self.index, map(self._encode, self._read()))
+
+    def _keep(self, entry: Entry, data: bytes) -> None:
+        """Keeps nothing: the state has the entries."""
+
+
+class _Part(Struct, eq=False):
+    """What some visible sets see of a topic. ``members`` has a caller for each of them. ``hidden`` are the keys of the entries that they
+    may not see. There may be millions of hidden keys, so for a topic of keys ``rules`` says what they see instead."""
+
+    publisher: Publisher
+    hidden: set[str] = field(default_factory=set)
+    rules: Hashable = None
+    members: dict[Audience, Caller] = field(default_factory=dict)
+
+
+class TopicParts:
+    """``state`` returns the present state. All its changes must have been published before a method ``open…`` is called. While
+    ``is_loading``, the caller must call ``load_step`` again and again, likewise."""
+
+    __slots__ = ("_meanwhile", "_parts", "_state", "_steps", "_unloaded", "_whole", "topic")
+
+    def __init__(self, topic: Topic, state: Callable[[], CatalogState]) -> None:
+        self.topic = topic
+        self._state = state
+        self._whole: Publisher | None = None
+        self._parts: list[_Part] = []
+        self._unloaded: dict[Feed, Caller | None] = {}
+        """The feeds that wait for their entries, with a caller for each audience."""
+        self._steps: Iterator[None] | None = None
+        """Loads the first of them."""
+        self._meanwhile: dict[str, Entry] = {}
+        """The entries that changed since these steps began."""
+
+    @property
+    def is_loading(self) -> bool:
+        return bool(self._unloaded)
+
+    @property
+    def publishers(self) -> list[Publisher]:
+        return [*(() if self._whole is None else (self._whole,)), *(part.publisher for part in self._parts)]
+
+    @property
+    def size(self) -> int:
+        """About how many bytes of memory the publishers take."""
+        whole = 0 if self._whole is None else self._whole.size
+        return whole + sum(part.publisher.size for part in self._parts) if self._parts else whole
+
+    def open_whole(self) -> Publisher:
+        """Creates the publisher of all entries."""
+        if is_large(self._state().store, self.topic):
+            self._whole = self._empty_publisher()
+            self._unloaded[self._whole] = None
+        else:
+            self._whole = self._key_publisher(None) if self.topic.kind in KEY_KINDS else self._publisher(self._entries())
+        return self._whole
+
+    def open_part(self, seen: Topic, caller: Caller, *, has_room: bool) -> Audience:
+        """Adds the visible set of a caller. Raises ``Busy`` if that needs another copy of entries, and there is no room for it."""
+        if is_large(self._state().store, self.topic):
+            if not has_room:
+                raise Busy(NO_ROOM, retry_after_s=1.0)
+            audience = Audience(seen, self._empty_publisher())
+            self._unloaded[audience] = caller
+            return audience
+        if self.topic.kind in KEY_KINDS:
+            rules = rules_below(self.topic, caller)
+            part = next((part for part in self._parts if part.rules == rules), None) or _Part(self._key_publisher(caller), rules=rules)
+        else:
+            entries, store = self._entries(), self._state().store
+            hidden = {entry.key for entry in entries if not shows(self.topic, entry, caller, store)}
+            found = next((part for part in self._parts if part.hidden == hidden), None)
+            if found is None and not has_room:
+                raise Busy(NO_ROOM, retry_after_s=1.0)
+            part = found or _Part(self._publisher(entry for entry in entries if entry.key not in hidden), hidden)
+            self._note_hidden(part)
+        if not part.members:
+            self._parts.append(part)
+        audience = Audience(seen, part.publisher)
+        part.members[audience] = caller
+        return audience
+
+    def close(self, feed: Publisher | Audience) -> bool:
+        """Removes what a method ``open…`` returned. Returns whether it was the last."""
+        if feed is next(iter(self._unloaded), None):
+            self._stop_steps()
+        if isinstance(feed, Publisher):
+            self._whole = None
+        else:
+            feed.close()
+            if feed not in self._unloaded:
+                part = next(part for part in self._parts if feed in part.members)
+                del part.members[feed]
+                if not part.members:
+                    self._parts.remove(part)
+        self._unloaded.pop(feed, None)
+        return self._whole is None and not self._parts and not self._unloaded
+
+    def load_step(self) -> None:
+        """Does a few microseconds of the loading."""
+        if self._steps is None:
+            self._steps = self._load(*next(iter(self._unloaded.items())))
+        next(self._steps, None)
+
+    def _load(self, feed: Feed, caller: Caller | None) -> Iterator[None]:
+        state, entries, hidden = self._state(), dict[str, Entry](), set[str]()
+
+        def add(entry: Entry) -> None:
+            if caller is None or shows(self.topic, entry, caller, state.store):
+                entries[entry.key] = entry
+            else:
+                hidden.add(entry.key)
+
+        for entry in in_key_order(walk(state.store, state.topics, self.topic)):  # then each snapshot finds them sorted
+            if entry is not None:
+                add(entry)
+            yield
+        for key, entry in self._meanwhile.items():
+            entries.pop(key, None)
+            hidden.discard(key)
+            if entry.value is not None:
+                add(entry)
+        del self._unloaded[feed]
+        self._stop_steps()
+        self._install(feed, caller, entries, hidden)
+
+    def _install(self, feed: Feed, caller: Caller | None, entries: dict[str, Entry], hidden: set[str]) -> None:
+        index = self._state().topics.of(self.topic)
+        if isinstance(feed, Publisher):
+            feed.take(index, entries)
+            return
+        assert caller is not None
+        part = next((part for part in self._parts if part.hidden == hidden), None)
+        if part is None:
+            part = _Part(feed.origin, hidden)
+            self._parts.append(part)
+            self._note_hidden(part)
+            part.publisher.take(index, entries)
+        part.members[feed] = caller
+        feed.begin_again(part.publisher)
+
+    def _stop_steps(self) -> None:
+        self._steps, self._meanwhile = None, {}
+
+    def publish(self, index: int, entries: Sequence[Entry], repeated: Collection[str] = ()) -> None:
+        """Publishes changed entries of a topic that is not of keys. ``repeated`` are the keys that changed more than once.
+
+        Such an entry may have been visible only between its changes, and a view may have got it from another server. A removal could
+        reveal a hidden name, so a part that omits the entry resumes no view from before this delta."""
+        if self._steps is not None:
+            self._meanwhile.update((entry.key, entry) for entry in entries)
+        if self._whole is not None and not self._whole.is_loading:
+            self._whole.publish(index, entries)
+        for part, shown in self._divided(entries):
+            visible, is_incomplete = [], False
+            for entry, is_shown in zip(entries, shown, strict=True):
+                if is_shown:
+                    visible.append(entry)
+                elif entry.key in part.publisher:
+                    visible.append(Entry(entry.key, entry.index, None))
+                elif entry.key in repeated:
+                    is_incomplete = True
+                if is_shown or entry.value is None:
+                    part.hidden.discard(entry.key)
+                else:
+                    part.hidden.add(entry.key)
+            self._note_hidden(part)
+            if is_incomplete:
+                for audience in part.members:
+                    audience.since = index
+            if visible or self.topic.kind not in SOME_SESSIONS:
+                part.publisher.publish(index, visible)
+
+    def publish_keys(self, index: int, keys: Collection[str] | None) -> None:
+        """Publishes the changed keys of a topic of keys. None: they are too many, and every watcher gets a snapshot."""
+        callers: list[Caller | None] = [*(() if self._whole is None else (None,)), *(_first(part) for part in self._parts)]
+        for publisher, caller in zip(self.publishers, callers, strict=True):
+            if keys is None:
+                publisher.reset(index, ())
+            else:
+                publisher.publish(index, changed_key_entries(self._state().store, self.topic, keys, index, _sees(caller)))
+
+    def advance(self) -> None:
+        """Publishes an index that rose without a change, such as that of all sessions for a topic of some. So the topic has the same
+        index on every server, with and without a view."""
+        index = self._state().topics.of(self.topic)
+        for publisher in self.publishers:
+            if publisher.index < index:
+                publisher.publish(index, ())
+
+    def reload(self) -> None:
+        """Reads the topic again, because the state was replaced. Every watcher gets a snapshot, unless it is certain to be current."""
+        index = self._state().topics.of(self.topic)
+        if self.topic.kind in KEY_KINDS:
+            self.publish_keys(index, None)
+            return
+        if self.topic.kind in SILENT_RENAMES:
+            self._revise()
+        if self._unloaded or is_large(self._state().store, self.topic):
+            self._unload()
+            return
+        entries = self._entries()
+        if self._whole is not None:
+            self._whole.reset(index, entries)
+        for part, shown in self._divided(entries):
+            part.hidden = {entry.key for entry, is_shown in zip(entries, shown, strict=True) if not is_shown}
+            self._note_hidden(part)
+            part.publisher.reset(index, (entry for entry in entries if entry.key not in part.hidden))
+
+    def note_rename(self, index: int) -> None:
+        """Resumes no view with partial permissions from before this rename. Call it before the changes up to it are published."""
+        for audience in self._audiences():
+            audience.renamed_index = index
+
+    def judge_again(self, key: str) -> None:
+        """Follows a new name of the entry's node or service. Older servers do not raise the topic's index for that, so there can be no
+        delta. If the entry's visibility changes, the watchers of all parts get a snapshot."""
+        state = self._state()
+        entry = topic_entry(state.store, self.topic, key, state.topics.of(self.topic))
+        if self._whole is not None:
+            self._whole.listings.clear()  # they keep what each visible set has selected
+        if self._steps is not None:
+            self._meanwhile[key] = entry
+        members = [(part, caller) for part in self._parts for caller in part.members.values()]
+        if entry.value is None or all(shows(self.topic, entry, caller, state.store) != (key in part.hidden) for part, caller in members):
+            return
+        self._revise()
+        self.reload()
+
+    def _revise(self) -> None:
+        """Gives every watcher with partial permissions a snapshot, even if its view has the index of the topic."""
+        for audience in self._audiences():
+            audience.revision += 1
+
+    def _audiences(self) -> list[Audience]:
+        loading = [feed for feed in self._unloaded if isinstance(feed, Audience)]
+        return [*loading, *(audience for part in self._parts for audience in part.members)]
+
+    def _unload(self) -> None:
+        self._stop_steps()
+        if self._whole is not None:
+            self._unloaded[self._whole] = None
+            self._whole.unload()
+        parts, self._parts = self._parts, []
+        for part in parts:
+            for audience, caller in part.members.items():
+                self._unloaded[audience] = caller
+                audience.begin_again(self._empty_publisher())
+
+    def _divided(self, entries: Sequence[Entry]) -> Iterator[tuple[_Part, tuple[bool, ...]]]:
+        """Yields each part, and which of the entries it shows. First divides a part whose members do not agree on that."""
+        topic, store = self.topic, self._state().store
+        for part in tuple(self._parts):
+            groups: dict[tuple[bool, ...], dict[Audience, Caller]] = {}
+            for audience, caller in part.members.items():
+                shown = tuple([entry.value is not None and shows(topic, entry, caller, store) for entry in entries])
+                groups.setdefault(shown, {})[audience] = caller
+            kept, part.members = groups.popitem()
+            for shown, members in groups.items():
+                other = _Part(part.publisher.copy(), part.hidden.copy(), members=members)
+                self._parts.append(other)
+                for audience in members:
+                    audience.move(other.publisher)
+                yield other, shown
+            yield part, kept
+
+    def _note_hidden(self, part: _Part) -> None:
+        """A topic of some sessions says nothing about hidden ones: it would tell that this session exists, or that this node has any."""
+        part.publisher.hides = bool(part.hidden) and self.topic.kind not in SOME_SESSIONS
+
+    def _entries(self) -> list[Entry]:
+        state = self._state()
+        return topic_entries(state.store, state.topics, self.topic)
+
+    def _publisher(self, entries: Iterable[Entry]) -> Publisher:
+        return Publisher(self.topic, self._state().topics.of(self.topic), entries, encode_entry)
+
+    def _empty_publisher(self) -> Publisher:
+        publisher = self._publisher(())
+        publisher.unload()
+        return publisher
+
+    def _key_publisher(self, caller: Caller | None) -> Publisher:
+        topic, state = self.topic, self._state
+        return KeyPublisher(topic, state().topics.of(topic), lambda: key_entries(state().store, topic, _sees(caller)), encode_entry)
+
+
+def _first(part: _Part) -> Caller:
+    return next(iter(part.members.values()))
+
+
+def _sees(caller: Caller | None) -> Callable[[bytes], bool]:
+    return (lambda key: True) if caller is None else partial(sees_key, caller)

@@ -1,0 +1,9 @@
+"""What the commands for access control share.
+
+``objects``          tokens, policies, roles, auth methods and binding rules, over the HTTP API
+``formats``          prints them in Consul's layout
+``link_flags``       the flags for policies, roles and identities
+``common_commands``  the commands that are the same for every kind of object
+``browser_login``    waits for the response of a single sign-on provider
+``programs``         the applications that ``rostra grant -program`` knows
+"""

@@ -1,0 +1,144 @@
+"""What a token or a role is linked to: policies, roles, and identities of services and nodes, given by flags."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from rostra.cli.acl.objects import POLICIES, ROLES, AccessObjects, Object
+from rostra.cli.files import text_of
+from rostra.cli.flags import Namespace, Parser
+from rostra.cli.http_api import Api
+from rostra.errors import BadRequest
+
+Links = dict[str, list[Object]]
+"""By the field of the API, only those that the flags give."""
+
+FLAGS = {
+    "policy-id": ("A policy ID, or a unique prefix of it", "id"),
+    "policy-name": ("A policy name", "name"),
+    "role-id": ("A role ID, or a unique prefix of it", "id"),
+    "role-name": ("A role name", "name"),
+    "service-identity": (
+        "The permissions that a service of this name needs to register itself and to discover all others, everywhere or in the listed "
+        "datacenters",
+        "name[:datacenter,...]",
+    ),
+    "node-identity": ("The permissions that the agent of this node needs to register it, in this datacenter", "name:datacenter"),
+}
+"""What each flag gives, and what its value is called. All may be repeated."""
+
+
+def add_link_flags(parser: Parser, *, has_roles: bool) -> None:
+    for name, (text, metavar) in FLAGS.items():
+        if has_roles or not name.startswith("role"):
+            parser.values(name, f"{text}; may be repeated.", metavar=metavar)
+    parser.value("templated-policy", "A templated policy to apply. See acl templated-policy list.", metavar="name")
+    parser.values("var", "A variable of the template; may be repeated.", metavar="name:value", convert=variable)
+    parser.value("templated-policy-file", 'A file with templates: TemplatedPolicy "builtin/service" { Name = "web" }.', metavar="path")
+
+
+def add_append_flags(parser: Parser) -> None:
+    """For tokens: flags whose links are added to those that a token has."""
+    for name, (_, metavar) in FLAGS.items():
+        parser.values(f"append-{name}", f"Like -{name}, but adds to the token's existing entries.", metavar=metavar)
+    parser.value("append-templated-policy", "Like -templated-policy, but adds to the token's existing entries.", metavar="name")
+    parser.value("append-templated-policy-file", "The same for -templated-policy-file.", metavar="path")
+
+
+def links(options: Namespace, api: Api, prefix: str = "") -> Links:
+    """Those of the flags whose names begin with the prefix. Asks the agent only for IDs that are not whole."""
+
+    def given(name: str) -> Sequence[str]:
+        texts: Sequence[str] = getattr(options, prefix + name, ())
+        return texts
+
+    policies, roles = AccessObjects(api, POLICIES), AccessObjects(api, ROLES)
+    found = {
+        "Policies": [{"Name": name} for name in given("policy_name")] + [{"ID": policies.whole_id(text)} for text in given("policy_id")],
+        "Roles": [{"Name": name} for name in given("role_name")] + [{"ID": roles.whole_id(text)} for text in given("role_id")],
+        "ServiceIdentities": [_service(text) for text in given("service_identity")],
+        "NodeIdentities": [_node(text) for text in given("node_identity")],
+        "TemplatedPolicies": _templated(options, prefix),
+    }
+    return {field: links for field, links in found.items() if links}
+
+
+def required_links(options: Namespace, api: Api, what: str, *, has_roles: bool) -> Links:
+    """As ``links``; at least one must be given."""
+    if given := links(options, api):
+        return given
+    flags = "-policy-name, -policy-id, " + ("-role-name, -role-id, " if has_roles else "") + "-service-identity, or -node-identity"
+    raise BadRequest(f"Cannot create a {what} without specifying {flags} at least once")
+
+
+def merge(current: Sequence[Object], given: Sequence[Object]) -> list[Object]:
+    """The links that there are, and those that are given. One that is given replaces that of the same name."""
+    merged = [*current]
+    for link in given:
+        place = next((place for place, old in enumerate(merged) if _is_same(old, link)), len(merged))
+        merged[place : place + 1] = [link]
+    return merged
+
+
+def _is_same(old: Object, new: Object) -> bool:
+    names = old.keys() & new.keys() - {"Datacenters"}
+    return bool(names) and all(old[name] == new[name] for name in names)
+
+
+def variable(text: str) -> tuple[str, str]:
+    """``name:value`` or ``name=value``, as the API spells the name."""
+    found = re.fullmatch(r"(\w+)[:=](.*)", text, re.DOTALL)
+    if found is None:
+        raise ValueError(f'missing ":" in {text!r}')
+    return found[1].capitalize(), found[2]
+
+
+def templates_in(path: str) -> list[Object]:
+    """The templated policies in a file of HCL or JSON, which has a block ``TemplatedPolicy "NAME" { VARIABLES }`` for each."""
+    from rostra.common.text.document import Node, SyntaxProblem, Table, read_hcl
+
+    def blocks(node: Node) -> Iterator[Table]:
+        for each in node.value if isinstance(node.value, list) else [node]:
+            if not isinstance(each.value, Table):
+                raise BadRequest(f"{path}:{each.line}: expected a block", field="file")
+            yield each.value
+
+    try:
+        document = read_hcl(text_of(f"@{path}", "the templated policies"))
+    except SyntaxProblem as problem:
+        raise BadRequest(f"{path}:{problem.line}: {problem}", field="file") from None
+    found = []
+    for key, node in document.entries:
+        if key.lower() != "templatedpolicy":
+            raise BadRequest(f'{path}:{node.line}: unknown key "{key}"; expected TemplatedPolicy', field="file")
+        for name, inner in (entry for table in blocks(node) for entry in table.entries):
+            found += [_template(name, {key.capitalize(): value.plain() for key, value in each.entries}) for each in blocks(inner)]
+    if not found:
+        raise BadRequest(f"{path}: there is no TemplatedPolicy in it", field="file")
+    return found
+
+
+def _templated(options: Namespace, prefix: str) -> list[Object]:
+    if options.var and not (options.templated_policy or getattr(options, "append_templated_policy", "")):
+        raise BadRequest("Error! -var needs -templated-policy", field="var")
+    name, path = getattr(options, f"{prefix}templated_policy"), getattr(options, f"{prefix}templated_policy_file")
+    return [*([_template(name, dict(options.var))] if name else ()), *(templates_in(path) if path else ())]
+
+
+def _template(name: str, variables: Object) -> Object:
+    return {"TemplateName": name, "TemplateVariables": variables} if variables else {"TemplateName": name}
+
+
+def _service(text: str) -> Object:
+    name, *datacenters = text.split(":")
+    if len(datacenters) > 1:
+        raise BadRequest(f'Malformed -service-identity argument: "{text}"', field="service-identity")
+    return {"ServiceName": name, "Datacenters": datacenters[0].split(",")} if datacenters else {"ServiceName": name}
+
+
+def _node(text: str) -> Object:
+    name, *datacenter = text.split(":")
+    if len(datacenter) != 1:
+        raise BadRequest(f'Malformed -node-identity argument: "{text}"', field="node-identity")
+    return {"NodeName": name, "Datacenter": datacenter[0]}

@@ -1,0 +1,120 @@
+"""Tokens, policies, roles, auth methods and binding rules as the ``acl`` commands see them, over ``/v1/acl``
+(https://developer.hashicorp.com/consul/api-docs/acl)."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple
+
+from rostra.cli.acl import formats
+from rostra.cli.flags import Namespace
+from rostra.cli.http_api import NOT_FOUND, OK, Api, Query, path_of
+from rostra.errors import UNKNOWN_TOKEN, BadRequest, NotFound
+
+ID_LENGTH = 36
+SHOWN_LENGTH = 8
+ANONYMOUS = "00000000-0000-0000-0000-000000000002"
+"""The accessor ID of the token that stands for requests without one; the commands also take ``anonymous``."""
+
+Object = dict[str, Any]
+
+
+class Kind(NamedTuple):
+    """A kind of object: what texts call it, the last part of its path and of the path of its list, the field that identifies it, and how
+    it is printed, alone and in a list."""
+
+    name: str
+    path: str
+    list_path: str
+    text: Callable[..., str]
+    list_text: Callable[..., str]
+    key: str = "ID"
+    has_unique_name: bool = False
+
+
+TOKENS = Kind("token", "token", "tokens", formats.token, formats.tokens, key="AccessorID")
+POLICIES = Kind("policy", "policy", "policies", formats.policy, formats.policies, has_unique_name=True)
+ROLES = Kind("role", "role", "roles", formats.role, formats.roles, has_unique_name=True)
+AUTH_METHODS = Kind("auth method", "auth-method", "auth-methods", formats.auth_method, formats.auth_methods, key="Name")
+BINDING_RULES = Kind("binding rule", "binding-rule", "binding-rules", formats.binding_rule, formats.binding_rules)
+
+
+class AccessObjects:
+    """The objects of one kind behind one agent. Raises the errors of ``Api``, and ``NotFound`` for what does not exist."""
+
+    def __init__(self, api: Api, kind: Kind) -> None:
+        self._api = api
+        self._kind = kind
+
+    def all(self, query: Query | None = None, doing: str = "") -> list[Object]:
+        doing = doing or f"Failed to retrieve the {self._kind.name} list"
+        found: list[Object] = self._api.get(path_of("acl", self._kind.list_path), doing, list, query)
+        return found
+
+    def read(self, key: str, query: Query | None = None) -> Object:
+        doing = f'reading {self._kind.name} "{self._shown(key)}"'
+        answer = self._api.ask("GET", self._path(key), doing, query=query, accepted=(OK, NOT_FOUND))
+        if answer.status == NOT_FOUND:
+            field = "name" if self._kind.key == "Name" else "ID"
+            detail = f" ({UNKNOWN_TOKEN})" if UNKNOWN_TOKEN.encode() in answer.body else ""  # scripts match this text
+            raise NotFound(f'{self._kind.name.capitalize()} not found with {field} "{self._shown(key)}"{detail}')
+        found: Object = json.loads(answer.body)
+        return found
+
+    def create(self, body: Object) -> Object:
+        return self._write(path_of("acl", self._kind.path), f"Failed to create new {self._kind.name}", body)
+
+    def update(self, key: str, body: Object) -> Object:
+        """Replaces the whole object."""
+        return self._write(self._path(key), f'updating {self._kind.name} "{self._shown(key)}"', body)
+
+    def clone(self, key: str, body: Object) -> Object:
+        return self._write(self._path(key) + "/clone", f"cloning {self._kind.name}", body)
+
+    def delete(self, key: str) -> None:
+        self._api.change("DELETE", self._path(key), f'deleting {self._kind.name} "{self._shown(key)}"')
+
+    def whole_id(self, text: str) -> str:
+        """The ID that begins with the text. Only this one may begin so."""
+        if self._kind is TOKENS and text == "anonymous":
+            return ANONYMOUS
+        if len(text) == ID_LENGTH:
+            return text
+        items = (item for item in self._found() if item[self._kind.key].startswith(text))
+        return self._only(items, f"ID with prefix: {self._shown(text)}")
+
+    def id_of(self, name: str) -> str:
+        """The ID of the object with this name. Two names never differ only in case."""
+        return self._only((item for item in self._found() if item["Name"].lower() == name.lower()), f"with name {name}")
+
+    def _found(self) -> Iterable[Object]:
+        return self.all(doing=self._determining)
+
+    def _only(self, items: Iterable[Object], wanted: str) -> str:
+        ids = [str(item[self._kind.key]) for item in items]
+        if len(ids) > 1:
+            raise BadRequest(f"Error {self._determining}: Partial {self._kind.name} ID is not unique")
+        if not ids:
+            raise NotFound(f"Error {self._determining}: No such {self._kind.name} {wanted}")
+        return ids[0]
+
+    @property
+    def _determining(self) -> str:
+        return f"determining {self._kind.name} ID"
+
+    def _shown(self, key: str) -> str:
+        """The key for an error. Of the ID of a token only the beginning is shown: the user may have given the secret by mistake."""
+        return key[:SHOWN_LENGTH] + "..." if self._kind is TOKENS and len(key) > SHOWN_LENGTH and key != ANONYMOUS else key
+
+    def _path(self, key: str) -> str:
+        return path_of("acl", self._kind.path, key)
+
+    def _write(self, path: str, doing: str, body: Object) -> Object:
+        written: Object = json.loads(self._api.ask("PUT", path, doing, body=json.dumps(body).encode()).body)
+        return written
+
+
+def objects(options: Namespace, kind: Kind) -> AccessObjects:
+    """Those behind the agent that the flags name."""
+    return AccessObjects(Api(options), kind)

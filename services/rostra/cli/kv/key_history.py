@@ -1,0 +1,97 @@
+"""What the commands for the history of keys share. Their requests are in ``rostra.client.history``."""
+
+from __future__ import annotations
+
+import json
+import sys
+from base64 import b64encode
+from collections.abc import Iterable, Iterator
+from datetime import UTC
+from typing import cast
+
+from rostra.cli.console_data import parse_time
+from rostra.cli.flags import Namespace
+from rostra.cli.http_api import FILTERED_HEADER, Api
+from rostra.cli.kv.key_store import KeyStore, key_argument
+from rostra.cli.kv.line_diff import LineDiff
+from rostra.cli.output import complain, print_bytes, print_line, visible
+from rostra.client import history
+from rostra.client.arguments import Moment
+from rostra.client.errors import ClientError
+from rostra.client.values import Difference, Entry
+from rostra.errors import BadRequest, NotFound, RostraError
+
+
+def talk(api: Api, dialogue: history.Dialogue[history.Result]) -> history.Result:
+    """Sends the requests of the dialogue, and returns its result."""
+    answer, hides = None, False
+    while True:
+        try:
+            method, path, query, body = dialogue.send(answer)
+        except StopIteration as end:
+            if hides:
+                complain("Keys that the token may not read are left out.")
+            return cast(history.Result, end.value)
+        except (ClientError, json.JSONDecodeError) as error:
+            raise RostraError(f"Error! {error}") from None
+        answer = api.ask(method, path, "Error! The request failed", query, body or None, accepted=history.ACCEPTED)
+        hides = hides or answer.headers.get(FILTERED_HEADER) == "true"
+
+
+def key_of(api: Api, options: Namespace) -> str:
+    """The key of the command line, or with ``-recurse`` its prefix."""
+    key = KeyStore(api).name_of(key_argument(options.arguments), is_prefix=options.recurse)
+    if not key and not options.recurse:
+        raise BadRequest("Error! Missing KEY argument")
+    return key
+
+
+def moment(flag: str, text: str) -> Moment:
+    try:
+        if text.isdecimal():
+            return int(text)
+        time = parse_time(text)
+        first, second = (time.replace(fold=fold).astimezone(UTC) for fold in (0, 1))
+    except (ValueError, OverflowError):
+        raise BadRequest(f'Error! -{flag} "{text}" is no index and no time, like 14:02 or 2026-12-18T14:02:07', field=flag) from None
+    if first != second:
+        raise BadRequest(f'Error! -{flag} "{text}" is skipped or repeated when the clocks change: add its offset, like +01:00', field=flag)
+    return first
+
+
+def print_past(options: Namespace) -> None:
+    """``rostra kv get -at``."""
+    if options.keys or options.detailed:
+        raise BadRequest("Error! -at cannot be used with -keys or -detailed; kv history shows indexes and flags", field="at")
+    api = Api(options)
+    key = key_of(api, options)
+    found, _ = talk(api, history.entries(key, options.recurse, moment("at", options.at)))
+    if not found and not options.recurse:
+        raise NotFound(f"Error! No key existed at {options.at}: {key}")
+    for entry in found:
+        name = f"{visible(entry.key)}:" if options.recurse else ""
+        print_bytes(name.encode() + (b64encode(entry.value) if options.base64 else entry.value) + b"\n")
+
+
+def print_differences(differences: Iterable[Difference]) -> None:
+    """A line for each key, and below it the lines of its value that differ."""
+    diff = LineDiff()
+    for each in differences:
+        print_line(f"{visible(each.key)}: {_described(each.before)} → {_described(each.after)}")
+        for line in _changed_lines(each, diff):
+            print_line(line)
+    sys.stdout.flush()  # a question may follow on standard error
+
+
+def _described(entry: Entry | None) -> str:
+    if entry is None:
+        return "no key"
+    return ("1 byte" if len(entry.value) == 1 else f"{len(entry.value)} bytes") + (f" with flags {entry.flags}" if entry.flags else "")
+
+
+def _changed_lines(difference: Difference, diff: LineDiff) -> Iterator[str]:
+    values = [entry.value if entry else b"" for entry in (difference.before, difference.after)]
+    if any(b"\0" in value or value.decode(errors="replace").encode() != value for value in values):
+        return iter(["  (binary)"])
+    old, new = (value.decode().split("\n") if value else [] for value in values)
+    return diff.unified(old, new) or iter(["  (too many lines differ to show them)"])

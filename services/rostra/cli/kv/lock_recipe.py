@@ -1,0 +1,246 @@
+"""Locks made of keys and sessions, in the form that ``consul lock`` and the Go client of Consul use, so that all of them can share one.
+
+A ``Session`` is alive while it is renewed. A ``Mutex`` or a ``Semaphore`` is held by a session::
+
+    store = KeyStore(api)
+    session = Session.create(api, "nightly backup")
+    lock = Mutex(store, "locks/backup", session.id)
+    lock.acquire(on_wait=lambda: print("taken, waiting"))
+    ...                      # the work, while session.renew() is called every RENEW_S
+    lock.release()
+    lock.tidy_up()
+    session.destroy()
+
+Everything blocks, and raises the errors of ``Api``. https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions
+"""
+
+from __future__ import annotations
+
+import json
+import posixpath
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, ClassVar, Final, Self
+
+from rostra.cli.http_api import Api, path_of
+from rostra.cli.kv.key_store import KeyStore, KeyValue, Written
+from rostra.errors import Conflict, RostraError
+
+TTL_S: Final = 15
+"""Without a renewal, the session ends after one to two of these."""
+RENEW_S: Final = TTL_S / 6
+"""An outage can begin just before a renewal, so this time is missing from the longest outage that a lock survives."""
+ANSWER_S: Final = TTL_S / 3
+"""For a renewal. A connection that hangs leaves time for another one."""
+RETRY_S: Final = 1.0
+"""Pause before what failed is tried again, and before a lock that is delayed for an unknown time."""
+WAIT: Final = {"wait": f"{TTL_S}s"}
+"""How long one read waits for a change."""
+
+
+class Session:
+    """A session of the agent's node. It ends with the node, or when it is not renewed."""
+
+    def __init__(self, api: Api, session_id: str) -> None:
+        self._api = api
+        self.id = session_id
+
+    @classmethod
+    def create(cls, api: Api, name: str, behavior: str = "release") -> Self:
+        """``behavior`` says what becomes of the keys that it holds when it ends: ``release`` or ``delete``."""
+        doing = "Lock acquisition failed: failed to create session"
+        body = json.dumps({"Name": name, "TTL": f"{TTL_S}s", "Behavior": behavior}).encode()
+        return cls(api, json.loads(api.ask("PUT", "/v1/session/create", doing, body=body).body)["ID"])
+
+    def renew(self) -> None:
+        """Raises ``Refused`` with the code 404 if the session has ended."""
+        self._api.ask("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=ANSWER_S)
+
+    def destroy(self) -> None:
+        self._api.ask("PUT", path_of("session", "destroy", self.id), "ending the session")
+
+
+class Lock(ABC):
+    """What both kinds have in common. A read that fails is repeated up to ``retries`` times, RETRY_S apart."""
+
+    behavior: ClassVar[str]
+    """That the session must have."""
+    key: str
+
+    def __init__(self, store: KeyStore, session: str, retries: int = 3) -> None:
+        self._store = store
+        self._session = session
+        self._retries = retries
+        self._claiming = threading.Lock()
+        self._is_given_up = False
+        self.was_held = False
+
+    @abstractmethod
+    def acquire(self, on_wait: Callable[[], None]) -> None:
+        """Returns when the session holds the lock. Calls ``on_wait`` after each try that found it taken or delayed. Raises ``Conflict`` if
+        the keys are used for something else, or if ``release`` was called."""
+
+    def release(self) -> None:
+        """Gives the lock back, if the session holds it. If ``acquire`` runs in another thread, waits for its write that is on its way, and
+        allows no more: a lock that is taken after its release is delayed when the session ends."""
+        self._is_given_up = True
+        with self._claiming:
+            self._release()
+
+    @abstractmethod
+    def _release(self) -> None: ...
+
+    @abstractmethod
+    def tidy_up(self) -> bool:
+        """Deletes the key of the lock, unless others use it. Returns whether it is gone."""
+
+    @abstractmethod
+    def _is_held(self, index: int) -> tuple[bool, int]:
+        """Whether the session holds the lock, once the keys are others than at ``index``; and the index of this answer."""
+
+    def wait_until_lost(self) -> None:
+        """Returns when the session does not hold the lock any more. Raises an error if that is unknown."""
+        is_held, index = True, 0
+        while is_held:
+            is_held, index = self._is_held(index)
+
+    def _claim(self, key: str, value: bytes, query: Mapping[str, str]) -> Written:
+        """A write of ``acquire``."""
+        with self._claiming:
+            if self._is_given_up:
+                raise Conflict("the lock was given up")
+            written = self._store.put(key, value, query)
+            self.was_held |= written.is_done and key == self.key
+            return written
+
+    def _read(self, key: str, index: int, query: Mapping[str, str]) -> tuple[int, list[KeyValue]]:
+        for _ in range(self._retries):
+            try:
+                return self._store.read(key, index, query)
+            except RostraError:
+                index = 0  # the next answer may be another server's
+                time.sleep(RETRY_S)
+        return self._store.read(key, index, query)
+
+
+class Mutex(Lock):
+    """One holder: the session that has locked the key ``PREFIX/.lock``."""
+
+    FLAGS: Final = 0x2DDCCBC058A50C18
+    """They mark the key, so that no other one is taken for a lock."""
+    behavior = "release"
+
+    def __init__(self, store: KeyStore, prefix: str, session: str, retries: int = 3) -> None:
+        super().__init__(store, session, retries)
+        self.key = joined(prefix, ".lock")
+
+    def acquire(self, on_wait: Callable[[], None]) -> None:
+        index = 0
+        is_refused = False
+        while True:
+            index, records = self._read(self.key, index, WAIT)
+            holder = records[0].session if records else ""
+            if records and records[0].flags != self.FLAGS:
+                raise Conflict("Existing key does not match lock use")
+            if holder not in ("", self._session):
+                is_refused = False
+                on_wait()
+                continue
+            if is_refused:  # free, and yet not to be had: its last holder has died, and the lock is delayed
+                time.sleep(RETRY_S)
+            written = self._claim(self.key, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
+            if written.is_done:
+                return
+            on_wait()
+            time.sleep(written.free_in_s)
+            is_refused, index = not written.free_in_s, 0
+
+    def _is_held(self, index: int) -> tuple[bool, int]:
+        index, records = self._read(self.key, index, {"consistent": ""})
+        return bool(records) and records[0].session == self._session, index
+
+    def _release(self) -> None:
+        self._store.put(self.key, b"", {"release": self._session, "flags": str(self.FLAGS)})
+
+    def tidy_up(self) -> bool:
+        record = self._store.get(self.key)
+        return record is None or (not record.session and self._store.delete(self.key, {"cas": str(record.modify_index)}))
+
+
+class Semaphore(Lock):
+    """Up to ``limit`` holders, listed in the key ``PREFIX/.lock``. Each session that wants to be one has a key ``PREFIX/SESSION``, which
+    is deleted with it."""
+
+    FLAGS: Final = 0xE0F69A2BAA414DE0
+    behavior = "delete"
+
+    def __init__(self, store: KeyStore, prefix: str, session: str, limit: int, retries: int = 3) -> None:
+        super().__init__(store, session, retries)
+        self.key = joined(prefix, ".lock")
+        self._folder = joined(prefix, "")
+        self._contender = joined(prefix, session)
+        self._limit = limit
+
+    def acquire(self, on_wait: Callable[[], None]) -> None:
+        index = 0
+        self._claim(self._contender, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
+        while True:
+            index, records = self._read(self._folder, index, {"recurse": "", **WAIT})
+            lock, holders = self._living(records)
+            if len(holders) >= self._limit:
+                on_wait()
+                continue
+            if self._claim(self.key, *self._change(lock, holders | {self._session})).is_done:
+                return
+            index = 0  # somebody else was faster
+
+    def _is_held(self, index: int) -> tuple[bool, int]:
+        index, records = self._read(self._folder, index, {"recurse": "", "consistent": ""})
+        return self._session in self._living(records)[1], index
+
+    def _release(self) -> None:
+        while True:
+            lock = self._store.get(self.key)
+            holders = self._holders(lock)
+            if self._session not in holders or self._store.put(self.key, *self._change(lock, holders - {self._session})).is_done:
+                break
+        self._store.delete(self._contender)
+
+    def tidy_up(self) -> bool:
+        _, records = self._store.read(self._folder, query={"recurse": ""})
+        lock = next((record for record in records if record.key == self.key), None)
+        if any(record.session for record in records):
+            return False
+        return lock is None or self._store.delete(self.key, {"cas": str(lock.modify_index)})
+
+    def _living(self, records: Sequence[KeyValue]) -> tuple[KeyValue | None, set[str]]:
+        """The key of the lock, and the holders in it whose sessions have not ended."""
+        lock = next((record for record in records if record.key == self.key), None)
+        return lock, self._holders(lock) & {record.session for record in records}
+
+    def _holders(self, lock: KeyValue | None) -> set[str]:
+        """Raises ``Conflict`` if the key is no semaphore, or one with another limit."""
+        if lock is None:
+            return set()
+        if lock.flags != self.FLAGS:
+            raise Conflict("Existing key does not match semaphore use")
+        try:
+            document: Any = json.loads(lock.value)
+            limit, holders = document["Limit"], set(document.get("Holders") or ())
+        except (ValueError, TypeError, KeyError, AttributeError) as error:
+            raise Conflict(f"lock decoding failed: {error}") from None
+        if limit != self._limit:
+            raise Conflict(f"semaphore limit conflict (lock: {limit}, local: {self._limit})")
+        return holders
+
+    def _change(self, lock: KeyValue | None, holders: set[str]) -> tuple[bytes, Mapping[str, str]]:
+        """The value and the query that write the holders, unless somebody else has changed the key since it was read."""
+        value = json.dumps({"Limit": self._limit, "Holders": dict.fromkeys(sorted(holders), True)}, separators=(",", ":"))
+        return value.encode(), {"cas": str(lock.modify_index if lock else 0), "flags": str(self.FLAGS)}
+
+
+def joined(prefix: str, name: str) -> str:
+    """The name in the folder that the prefix stands for, with one slash between all parts."""
+    return posixpath.join(posixpath.normpath(prefix.strip("/") or "."), name).removeprefix("./")

@@ -1,0 +1,280 @@
+"""``rostra up -servers N -clients M``: a cluster on this machine. Each node is an agent with its own address of 127.0.0.0/8. If the
+machine lacks these addresses, as macOS does, each node has its own ports on 127.0.0.1 instead."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+import tempfile
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.cli import exits
+from rostra.cli.flags import Namespace
+from rostra.cli.http_api import Api, Refused
+from rostra.cli.output import complain, reason_of
+from rostra.cli.processes import node_control
+from rostra.cli.processes.process_group import ProcessGroup
+from rostra.common.system import has_address, socket_directory
+from rostra.common.telemetry.logs import never_waiting
+from rostra.config.load import review
+from rostra.errors import BadRequest, Unavailable
+
+PORT_STEP: Final = 10
+"""Distance between the ports of nodes that share an address."""
+PORT_MAX: Final = 65_535
+MOST_SERVERS: Final = 7
+MOST_CLIENTS: Final = 20
+POLL_S: Final = 0.25
+ANSWER_S: Final = 2.0
+START_LIMIT_S: Final = 60.0
+"""How long ``-start`` waits for the HTTP port, and how long the first start may take before the nodes that lack are named."""
+LAST_LINES: Final = 10
+"""Of the log of a node that has failed."""
+TAIL_BYTES: Final = 1 << 14
+OWN_KEYS: Final = {
+    "node_name": "-node", "node_id": "-node-id", "server": "-server", "roles": "-roles", "bind_addr": "-bind",
+    "client_addr": "-client", "advertise_addr": "-advertise", "bootstrap": "-bootstrap", "bootstrap_expect": "-bootstrap-expect",
+    "retry_join": "-retry-join", "start_join": "-join", "init": "-init", "init_from": "-init-from", "invite": "-invite",
+    "invite_file": "-invite-file",
+}  # fmt: skip
+"""The settings that say what a node is and how it joins, with their flags. The command decides them."""
+CLIENT_PORTS: Final = ("http", "dns", "grpc", "serf_lan")
+SERVER_PORTS: Final = (*CLIENT_PORTS, "server", "serf_wan")
+WITH_UDP: Final = ("dns", "serf_lan", "serf_wan")
+
+
+class Node(Struct, frozen=True):
+    """One agent of the cluster."""
+
+    name: str
+    address: str
+    is_server: bool
+    port_offset: int = 0
+    """Added to each port of the first node."""
+
+    def endpoint(self, port: int) -> str:
+        """Returns ``HOST:PORT`` of the listener for which the first node uses ``port``."""
+        return f"{self.address}:{port + self.port_offset}"
+
+
+def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
+    """Runs the cluster until Ctrl-C, and returns the exit code. Every node gets the agent flags ``arguments``."""
+    for flag, count, least, most in (("-servers", servers, 1, MOST_SERVERS), ("-clients", clients, 0, MOST_CLIENTS)):
+        if not least <= count <= most:
+            raise BadRequest(f"rostra up: {flag}: {count} is not a number from {least} to {most}")
+    names = [*(f"server-{each + 1}" for each in range(servers)), *(f"client-{each + 1}" for each in range(clients))]
+    nodes = [Node(name, f"127.0.0.{index + 1}", is_server=index < servers) for index, name in enumerate(names)]
+    asked = review(arguments, os.environ)
+    if taken := [flag for key, flag in OWN_KEYS.items() if key in asked.given]:
+        raise BadRequest(f"rostra up: {', '.join(taken)}: with -servers or -clients, the command sets this for each node; omit the flag")
+    ports = {name: asked.values[f"ports.{name}"] for name in SERVER_PORTS}
+    if not all(has_address(node.address) for node in nodes):
+        nodes = on_one_address(nodes, ports)
+    with ExitStack() as stack:
+        folder = Path(
+            asked.values["data_dir"] or stack.enter_context(tempfile.TemporaryDirectory(prefix="rostra-", dir=socket_directory()))
+        )
+        flags = {node: ["-ui", *arguments, *_flags_of(node, nodes, folder, ports)] for node in nodes}
+        found = review(flags[nodes[0]], os.environ)
+        if found.loaded is None:
+            for problem in found.problems:
+                complain(f"rostra: {problem}")
+            return exits.FAILED
+        if found.loaded.settings.dev:
+            raise BadRequest("rostra up: -dev: a node that starts again needs its data, and -dev keeps none; omit the flag")
+        ports = {name: found.values[f"ports.{name}"] for name in SERVER_PORTS}
+        if ports["http"] <= 0:
+            raise BadRequest("rostra up: -http-port: the nodes of the cluster need their HTTP port")
+        listener = stack.enter_context(node_control.listen(ports["http"]))
+        try:
+            for node in nodes:
+                _check_ports(node, ports)
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            logs = {node: stack.enter_context((folder / f"{node.name}.log").open("a+b")).fileno() for node in nodes}
+        except BadRequest as error:
+            raise BadRequest(f"rostra up: {error}") from None
+        except OSError as error:
+            raise BadRequest(f"rostra up: -data-dir: cannot write to {folder}: {reason_of(error)}") from None
+        with never_waiting():
+            return asyncio.run(_Cluster(flags, logs, ports, folder).run(listener))
+
+
+def on_one_address(nodes: Sequence[Node], ports: Mapping[str, int]) -> list[Node]:
+    """Moves all nodes to the address of the first. A step is skipped if it would reuse a port, as 8500 + 100 would."""
+    enabled = [port for port in ports.values() if port > 0]
+    taken: set[int] = set()
+    offset = 0
+    moved = []
+    for node in nodes:
+        while any(port + offset in taken for port in enabled):
+            offset += PORT_STEP
+        taken.update(port + offset for port in enabled)
+        if max(taken, default=0) > PORT_MAX:
+            flag = f"-{max(ports, key=ports.__getitem__).replace('_', '-')}-port"
+            raise BadRequest(f"rostra up: {flag}: {node.name} would need port {max(taken)}; choose a lower port")
+        moved.append(Node(node.name, nodes[0].address, node.is_server, offset))
+    return moved
+
+
+def _flags_of(node: Node, nodes: Sequence[Node], folder: Path, ports: Mapping[str, int]) -> list[str]:
+    servers = [each for each in nodes if each.is_server]
+    flags = [f"-node={node.name}", f"-bind={node.address}", f"-client={node.address}", f"-data-dir={folder / node.name}"]
+    if node.is_server:
+        flags += ["-server", f"-bootstrap-expect={len(servers)}"]
+    if node.port_offset:
+        flags += [f"-{name.replace('_', '-')}-port={port + node.port_offset}" for name, port in ports.items() if port > 0]
+    return [*flags, "-retry-interval=1s", *(f"-retry-join={each.endpoint(ports['serf_lan'])}" for each in servers if each != node)]
+
+
+def _check_ports(node: Node, ports: Mapping[str, int]) -> None:
+    """Raises ``BadRequest`` if a port of the node is taken. Without this check, the other nodes could join the agent that has it."""
+    for name in SERVER_PORTS if node.is_server else CLIENT_PORTS:
+        if ports[name] <= 0:
+            continue
+        for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM) if name in WITH_UDP else (socket.SOCK_STREAM,):
+            with socket.socket(socket.AF_INET, kind) as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind is socket.SOCK_STREAM)  # closed connections do not count
+                try:
+                    probe.bind((node.address, ports[name] + node.port_offset))
+                except OSError as error:
+                    advice = f"stop the process that is using this port, or start the cluster with another -{name.replace('_', '-')}-port"
+                    raise BadRequest(f"{node.name} cannot use {node.endpoint(ports[name])}: {reason_of(error)}; {advice}") from None
+
+
+class _Cluster(ProcessGroup):
+    """Runs the nodes until a signal comes, or until one fails before the cluster is ready. A node that ends later stays down."""
+
+    def __init__(self, flags: Mapping[Node, Sequence[str]], logs: Mapping[Node, int], ports: Mapping[str, int], folder: Path) -> None:
+        """``logs`` has the descriptor of each node's log file."""
+        self._nodes = {node.name: node for node in flags}
+        super().__init__(max(map(len, self._nodes)))
+        self._flags = flags
+        self._logs = logs
+        self._ports = ports
+        self._folder = folder
+        self._is_ready = False
+        self._endings: dict[str, asyncio.Task[str]] = {}
+        """For each node, the task that waits for its latest process. The result says how that has ended."""
+        self._starting = asyncio.Lock()
+        """Held while a process is created, so that no node starts twice, and none after the stop has begun."""
+
+    async def run(self, listener: socket.socket) -> int:
+        """Returns the exit code: 1 if a node failed at the start, or did not stop in time."""
+        self._take_terminal()
+        self._say(f"starting {len(self._nodes)} node{'s' * (len(self._nodes) > 1)}; data and logs are in {self._folder}")
+        for node in self._nodes.values():
+            await self._start(node)
+        control = await node_control.serve(listener, self._obey)
+        progress = asyncio.create_task(self._show_progress())
+        await self._stopping.wait()
+        progress.cancel()
+        control.close()
+        async with self._starting:
+            await asyncio.gather(*(self._stop(name, signal.SIGUSR2) for name in self._running))  # no node leaves, so all can return
+        await asyncio.gather(*self._endings.values())
+        return self._code
+
+    async def _start(self, node: Node) -> None:
+        process = await self._spawn(node.name, ["agent", *self._flags[node]], self._logs[node])
+        place = node.endpoint(self._ports["http"]) if node.port_offset else node.address
+        self._say(f"{node.name} is process {process.pid}, at {place}")
+        self._endings[node.name] = asyncio.create_task(self._follow(node, process))
+
+    async def _follow(self, node: Node, process: asyncio.subprocess.Process) -> str:
+        """Waits for the end of a process, and shows it."""
+        code = await process.wait()
+        if code > 0:
+            self._show(node.name, await asyncio.to_thread(_last_lines, self._logs[node]))
+        del self._running[node.name]
+        ending = f"{node.name} " + (
+            f"was killed by signal {-code}" if code < 0 else f"failed with exit code {code}" if code else "has stopped"
+        )
+        if (code > 0 and not self._is_ready) or (code not in (0, -signal.SIGUSR2) and self._stopping.is_set()):
+            self._code = exits.FAILED
+            self._stopping.set()
+        self._say(ending if self._stopping.is_set() else f"{ending}; to start it again: {self._command('start', node.name)}")
+        return ending
+
+    async def _show_progress(self) -> None:
+        """Names each node when it knows the leader, and then says how to use the cluster."""
+        loop = asyncio.get_running_loop()
+        waiting, remind_at = list(self._nodes.values()), loop.time() + START_LIMIT_S
+        self._say("waiting for the servers to elect a leader")
+        while waiting:
+            await asyncio.sleep(POLL_S)
+            for node in tuple(waiting):
+                if leader := await self._leader_of(node):
+                    waiting.remove(node)
+                    names = (each.name for each in self._nodes.values() if each.endpoint(self._ports["server"]) == leader)
+                    self._say(f"{node.name} has joined; the leader is {next(names, leader)}")
+            if waiting and loop.time() > remind_at:
+                remind_at += START_LIMIT_S
+                self._say(f"still waiting for {', '.join(node.name for node in waiting)}; see the logs in {self._folder}")
+        self._is_ready = True
+        example = list(self._nodes)[min(1, len(self._nodes) - 1)]
+        self._say(f"the cluster is ready; the console is at http://127.0.0.1:{self._ports['http']}/ui/")
+        self._say("in another terminal:")
+        self._say(f"  leave gracefully:  {self._command('stop', example)}")
+        self._say(f"  crash:             {self._command('kill', example)}")
+        self._say(f"  start again:       {self._command('start', example)}")
+        self._say("commands connect to server-1; to use another node, add -http-addr with its address and port")
+        self._say("Ctrl-C stops all nodes")
+
+    async def _leader_of(self, node: Node) -> str | None:
+        """The address of the leader that the node knows. Empty: it knows none. None: it does not answer."""
+        api = Api(Namespace(http_addr=node.endpoint(self._ports["http"])), environ={})
+        try:
+            answer = await asyncio.to_thread(api.ask, "GET", "/v1/status/leader", "asking for the leader", timeout_s=ANSWER_S)
+        except Refused:
+            return ""
+        except Unavailable:
+            return None
+        return answer.body.decode(errors="replace").strip().strip('"')
+
+    async def _obey(self, verb: str, name: str) -> str:
+        """Stops, kills or starts a node, and returns when that is done."""
+        if (node := self._nodes.get(name)) is None:
+            raise BadRequest(f"there is no node {name!r}; the nodes are {', '.join(self._nodes)}")
+        if verb == "start":
+            return await self._start_again(node)
+        if name not in self._running:
+            raise BadRequest(f"{name} does not run; to start it again: {self._command('start', name)}")
+        ending = self._endings[name]
+        await self._stop(name, signal.SIGKILL if verb == "kill" else signal.SIGINT)
+        return await asyncio.shield(ending)
+
+    async def _start_again(self, node: Node) -> str:
+        """Waits only for the node's HTTP port: there may be no leader until further servers are started."""
+        async with self._starting:
+            if self._stopping.is_set():
+                raise Unavailable("the cluster is stopping")
+            if node.name in self._running:
+                raise BadRequest(f"{node.name} runs already")
+            _check_ports(node, self._ports)
+            await self._start(node)
+        loop = asyncio.get_running_loop()
+        ending, deadline = self._endings[node.name], loop.time() + START_LIMIT_S
+        while await self._leader_of(node) is None:
+            if ending.done() or loop.time() > deadline:
+                problem = ending.result() if ending.done() else f"{node.name} runs, but does not answer yet"
+                raise Unavailable(f"{problem}; see {self._folder / node.name}.log")
+            await asyncio.sleep(POLL_S)
+        return f"{node.name} has started"
+
+    def _reload(self) -> None:
+        self._say("the nodes are reloading their configuration")  # a closed terminal also sends SIGHUP, and only a write notices that
+        super()._reload()
+
+    def _command(self, verb: str, name: str) -> str:
+        return node_control.command(self._ports["http"], verb, name)
+
+
+def _last_lines(log: int) -> list[bytes]:
+    return os.pread(log, TAIL_BYTES, max(0, os.fstat(log).st_size - TAIL_BYTES)).splitlines()[-LAST_LINES:]

@@ -1,0 +1,61 @@
+"""Writes small files in a thread, such as those of heartbeats. The last write of each file wins."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Hashable, Iterable
+from typing import Final
+
+from rostra.common.files.disk_threads import on_disk
+
+PATIENCE_S: Final = 0.5
+"""A disk that takes longer for writes without fsync is stalled, and no caller waits for it."""
+
+Write = Callable[[], None]
+"""Writes or removes one file, and handles its own errors."""
+Schedule = Callable[[Hashable, Write], None]
+"""Takes the name of a file and a write of it."""
+
+
+def at_once(file: Hashable, write: Write) -> None:
+    """The ``Schedule`` for programs that may wait."""
+    write()
+
+
+class LateWrites:
+    """Writes one batch at a time. While the disk hangs, it keeps one write for each file."""
+
+    def __init__(self) -> None:
+        self._next: dict[Hashable, Write] = {}
+        self._batch: asyncio.Future[None] | None = None
+        self._is_stalled = False
+
+    def schedule(self, file: Hashable, write: Write) -> None:
+        self._next[file] = write
+        if self._batch is None:
+            self._start_batch()
+
+    async def settle(self) -> None:
+        """Waits for the writes so far, unless the disk is stalled."""
+        for _ in range(2 if self._next else 1):
+            if (batch := self._batch) is not None and not self._is_stalled:
+                await asyncio.wait([batch], timeout=PATIENCE_S)
+                self._is_stalled = not batch.done()
+
+    async def finish(self) -> None:
+        """Waits for all writes."""
+        while self._batch is not None:
+            await asyncio.wait([self._batch])
+
+    def _start_batch(self, ended: object = None) -> None:
+        self._batch = None
+        self._is_stalled = False
+        if self._next:
+            self._batch = on_disk(_write_all, self._next.values())
+            self._next = {}
+            self._batch.add_done_callback(self._start_batch)
+
+
+def _write_all(writes: Iterable[Write]) -> None:
+    for write in writes:
+        write()

@@ -1,0 +1,144 @@
+"""Serves methods of roles in other processes by forwarding the bytes. So the public door of a node is complete, although its roles run in
+separate processes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+from typing import Any, Final
+
+import grpc
+from grpc import aio
+
+from rostra.common.loop.stream_tasks import write_all
+from rostra.common.rpc.caller import CLIENT, client_addresses, take_token
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.health import Readiness, is_serving
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.long_calls import forwarded_wait_s
+from rostra.common.rpc.status import end_call
+from rostra.v1 import (
+    acl_pb2,
+    acl_replication_pb2,
+    agent_pb2,
+    agentless_pb2,
+    catalog_pb2,
+    catalog_stream_pb2,
+    console_pb2,
+    event_pb2,
+    gossip_pb2,
+    keys_pb2,
+    link_pb2,
+    maintenance_pb2,
+    queries_pb2,
+    registration_pb2,
+    secrets_pb2,
+    sessions_pb2,
+    snapshot_pb2,
+)
+
+HEALTH_TIMEOUT_S: Final = 1.0
+CONTRACTS: Final = (
+    acl_pb2, acl_replication_pb2, agent_pb2, catalog_pb2, catalog_stream_pb2, console_pb2, event_pb2, gossip_pb2, keys_pb2, queries_pb2,
+    maintenance_pb2, registration_pb2, secrets_pb2, sessions_pb2, snapshot_pb2, agentless_pb2, link_pb2,
+)  # fmt: skip
+"""Those of the roles whose services a process may forward."""
+SERVICES: Final = {name: service for contract in CONTRACTS for name, service in contract.DESCRIPTOR.services_by_name.items()}
+
+
+def forward(services: Iterable[str], channel: aio.Channel, limit_s: float = HOLD_S) -> Handlers:
+    """The methods of these services of ``rostra.v1``. The process behind ``channel`` answers them. Messages are not changed.
+    ``limit_s`` is the time limit of a single call that comes without one, in addition to the wait time of a blocking read."""
+    handlers = Handlers()
+    for service in services:
+        descriptor = SERVICES[service]
+        for method in descriptor.methods:
+            path = f"/{descriptor.full_name}/{method.name}"
+            handlers.methods[path] = _forwarder(path, channel, method.client_streaming, method.server_streaming, limit_s)
+    return handlers
+
+
+def readiness(services: Iterable[str], channel: aio.Channel) -> Readiness:
+    """Functions that ask the process behind ``channel`` whether each of these services is ready."""
+
+    def asking(service: str) -> Callable[[], Awaitable[bool]]:
+        async def ask() -> bool:
+            try:
+                return await is_serving(channel, service, HEALTH_TIMEOUT_S)
+            except aio.AioRpcError:
+                return False
+
+        return ask
+
+    return {f"rostra.v1.{service}": asking(f"rostra.v1.{service}") for service in services}
+
+
+def _forwarder(
+    path: str, channel: aio.Channel, client_streaming: bool, server_streaming: bool, limit_s: float
+) -> grpc.RpcMethodHandler[Any, Any]:
+    # grpc.aio inspects whether a handler is a coroutine function, so each handler must be defined by ``async def``, not by a lambda.
+    if not server_streaming:
+        call: Any = channel.unary_unary(path)
+
+        async def unary(request: bytes, context: Any) -> bytes:
+            return await _unary(path, call, request, context, limit_s)
+
+        return grpc.unary_unary_rpc_method_handler(unary)
+    if not client_streaming:
+        watch: Any = channel.unary_stream(path)
+
+        async def stream(request: bytes, context: Any) -> AsyncGenerator[bytes, None]:
+            _take_stream_caller(context)
+            async with contextlib.aclosing(_answers(watch(request), None, context)) as answers:
+                async for answer in answers:
+                    yield answer
+
+        return grpc.unary_stream_rpc_method_handler(stream)
+    exchange: Any = channel.stream_stream(path)
+
+    async def both(requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
+        _take_stream_caller(context)
+        async with contextlib.aclosing(_answers(exchange(), requests, context)) as answers:
+            async for answer in answers:
+                yield answer
+
+    return grpc.stream_stream_rpc_method_handler(both)
+
+
+async def _unary(path: str, call: Any, request: bytes, context: Any, limit_s: float) -> bytes:
+    remaining = context.time_remaining()
+    take_token(context)
+    CLIENT.set(client_addresses()[0])  # otherwise this process would count as the caller
+    try:
+        answer: bytes = await call(request, timeout=limit_s + forwarded_wait_s(path, request) if remaining is None else remaining)
+    except aio.AioRpcError as error:
+        await _pass_on(error, context)
+    return answer
+
+
+def _take_stream_caller(context: Any) -> None:
+    """Takes over the token, and the client if an agent has named one. An agent's own stream must name none, or it would be rate limited."""
+    take_token(context)
+    client, agent = client_addresses()
+    if agent:
+        CLIENT.set(client)
+
+
+async def _answers(call: Any, requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
+    pump = asyncio.ensure_future(write_all(requests, call)) if requests is not None else None
+    try:
+        async for answer in call:
+            yield answer
+    except aio.AioRpcError as error:
+        await _pass_on(error, context)
+    finally:
+        if pump is not None:
+            pump.cancel()
+        call.cancel()
+
+
+async def _pass_on(error: aio.AioRpcError, context: Any) -> None:
+    """Errors from a batch, from an older server or from the channel itself have no standard details yet."""
+    await end_call(context, error.code(), error.details() or "", error.trailing_metadata() or ())

@@ -1,0 +1,182 @@
+"""Enforces ``who_may_call`` in front of the methods of a door, also forwarded ones. A refused request never reaches its method."""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import logging
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from typing import Any, Final, NamedTuple, Protocol
+from urllib.parse import unquote
+
+import grpc
+from prometheus_client import Counter
+
+from rostra.common.listener.who_may_call import Listener, Only, Peer, Right, Who, offered
+from rostra.common.log_limit import LogLimit
+from rostra.common.rpc.caller import take_token
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
+from rostra.errors import PermissionDenied, RostraError
+
+log = logging.getLogger("rostra.rpc")
+
+RECHECK_S: Final = 1.0
+"""A stream that is admitted only for now is judged again before a message, if this much time has passed."""
+MAX_NAMED: Final = 16
+"""Within an interval of ``LogLimit``, a listener logs the first refusal of each host, for this many hosts."""
+
+_REFUSED = Counter(
+    "rostra_door_refused",
+    "Calls that a port refused because the caller is not a server, not a role of the node, or not a member",
+    ["door", "service", "method"],
+)
+
+
+class Standing(enum.Enum):
+    """Whether a caller is the kind of process that a row names."""
+
+    NO = enum.auto()
+    FOR_NOW = enum.auto()
+    """It has proved nothing, but no proof can be demanded at present."""
+    YES = enum.auto()
+
+
+class TokenRights(Protocol):
+    """Judges the token that the present task acts for."""
+
+    @property
+    def is_on(self) -> bool:
+        """Whether access control is on."""
+        ...
+
+    async def require(self, right: Right) -> None:
+        """Raises ``PermissionDenied`` if the token lacks the right, and ``Unavailable`` if that is not known."""
+        ...
+
+
+class Judges(NamedTuple):
+    """What a door needs for the rows of the kind ``Only``."""
+
+    standing: Callable[[Peer, Any], Awaitable[Standing]]
+    """Gets the context of the call."""
+    tokens: TokenRights
+    for_tokens: Handlers | None = None
+    """Methods that judge the token themselves. With access control, they answer the calls that only a token permits."""
+
+
+def guarded(handlers: Handlers, listener: Listener, judges: Judges | None = None, rows: Mapping[str, Who] | None = None) -> Handlers:
+    """The methods that the listener offers, each for the callers that its row names. Without ``judges``, a method that the door would have
+    to judge is not offered. ``rows`` replaces the listener's own rules."""
+    rows, shown = rows or offered(listener), Handlers()
+    gate = _Gate(listener, judges) if judges is not None else None
+    for path in handlers.methods.keys() & rows.keys():
+        who = rows[path]
+        if not isinstance(who, Only):
+            shown.methods[path] = handlers.methods[path]
+        elif gate is not None:
+            shown.methods[path] = gate.before(path, who, handlers.methods[path])
+    return shown
+
+
+class Refusals:
+    """Counts and logs the calls that a door refuses."""
+
+    def __init__(self, listener: Listener) -> None:
+        self._listener = listener
+        self._limit = LogLimit(MAX_NAMED)
+
+    def report(self, path: str, only_for: str, context: Any, *, link: str = "") -> None:
+        """``link`` is the member name of the caller, if it is a linked cluster."""
+        _, service, method = path.split("/")
+        _REFUSED.labels(self._listener.value, service, method).inc()
+        host = unquote(context.peer()).partition(":")[2].rpartition(":")[0]
+        if self._limit.allows(host, time.monotonic()):
+            fields = {"door": self._listener.value, "peer": host, "method": path.removeprefix("/rostra.v1."), "only_for": only_for}
+            if link:
+                log.warning("refused a call from a linked cluster", extra={**fields, "link": link})
+            else:
+                log.warning("refused a call: the caller has not proved who it is", extra=fields)
+
+
+class _Gate:
+    def __init__(self, listener: Listener, judges: Judges) -> None:
+        self._listener = listener
+        self._judges = judges
+        self._refusals = Refusals(listener)
+
+    def before(self, path: str, who: Only, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
+        """The same method behind the check of its caller."""
+        judges = self._judges
+        for_token: Any = judges.for_tokens.methods.get(path) if judges.for_tokens is not None else None
+        assert who.or_token is None or not handler.stream_stream, "its requests would outlive the rights of its token"
+
+        async def unary(request: Any, context: Any) -> Any:
+            if await judges.standing(who.peer, context) is not Standing.NO:
+                return await handler.unary_unary(request, context)
+            if for_token is not None and judges.tokens.is_on:
+                return await for_token.unary_unary(request, context)
+            try:
+                await self._require_token(path, who, context)
+            except RostraError as error:
+                await refuse(path, error, context)
+            return await handler.unary_unary(request, context)
+
+        async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
+            standing = await judges.standing(who.peer, context)
+            if standing is Standing.NO:
+                await refuse(path, self._refusal(path, who, context), context)
+            if standing is Standing.FOR_NOW and handler.stream_stream:
+                request = self._while_admitted(request, path, who, context)
+            # Attach sends the log without further requests. The streams of the server port only respond to requests.
+            checks_responses = standing is Standing.FOR_NOW and self._listener is Listener.ROLE_DOOR
+            async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
+                async for message in messages:
+                    if checks_responses and await judges.standing(who.peer, context) is Standing.NO:
+                        await refuse(path, self._refusal(path, who, context), context)
+                    yield message
+
+        async def judge(context: Any) -> Standing:
+            """Ends the call unless the caller or its token has the right."""
+            standing = await judges.standing(who.peer, context)
+            if standing is Standing.NO:
+                try:
+                    await self._require_token(path, who, context)
+                except RostraError as error:
+                    await refuse(path, error, context)
+            return standing
+
+        async def stream_for_tokens(request: Any, context: Any) -> AsyncIterator[Any]:
+            standing = await judge(context)
+            async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
+                async for message in messages:
+                    if standing is not Standing.YES:  # the token may have lost its right
+                        standing = await judge(context)
+                    yield message
+
+        return with_behaviour(handler, unary, stream if who.or_token is None else stream_for_tokens)
+
+    async def _require_token(self, path: str, who: Only, context: Any) -> None:
+        if who.or_token is None:
+            raise self._refusal(path, who, context)
+        take_token(context)
+        try:
+            await self._judges.tokens.require(who.or_token)
+        except PermissionDenied:
+            self._refusals.report(path, who.peer.value, context)
+            raise
+
+    async def _while_admitted(self, requests: Any, path: str, who: Only, context: Any) -> AsyncIterator[Any]:
+        """The requests of a stream. Otherwise a stranger could open a stream during an upgrade, and use it long afterwards."""
+        standing, judged_at = Standing.FOR_NOW, time.monotonic()
+        async for request in requests:
+            if standing is Standing.FOR_NOW and time.monotonic() - judged_at >= RECHECK_S:
+                standing, judged_at = await self._judges.standing(who.peer, context), time.monotonic()
+            if standing is Standing.NO:
+                raise self._refusal(path, who, context)
+            yield request
+
+    def _refusal(self, path: str, who: Only, context: Any) -> PermissionDenied:
+        self._refusals.report(path, who.peer.value, context)
+        return PermissionDenied(f"Permission denied: {path.removeprefix('/rostra.v1.')} is only for {who.peer.value}")

@@ -1,0 +1,80 @@
+"""Logs peers that connect to the server port without speaking gRPC, once for each peer."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from prometheus_client import Counter
+
+from rostra.common.listener.closed_connections import ClosedConnection, find_closed_connections
+from rostra.common.part import Part
+
+_log = logging.getLogger("rostra.rpc")
+
+_REFUSED = Counter("rostra_server_port_refused", "Connections to the server port that did not speak gRPC, or whose TLS failed")
+
+_INTERVAL_S: Final = 5.0
+"""Much shorter than the minute for which the system remembers closed connections."""
+
+_NAMED_MAX: Final = 1024
+"""Maximum number of peers in the log. Further ones are only counted."""
+
+
+class RefusedPeers(Part):
+    """A part of a process that watches the server port. ``look`` returns the connections to a port and host that this side closed."""
+
+    name = "strangers"  # also the label of the metric rostra_role_ready, so it stays
+
+    def __init__(
+        self,
+        port: int,
+        host: str = "",
+        look: Callable[[int, str], set[ClosedConnection]] = find_closed_connections,
+        sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+    ) -> None:
+        self._port = port
+        self._host = host
+        self._look = look
+        self._sleep = sleep
+        self._seen: set[ClosedConnection] = set()
+        self._named: set[str] = set()
+        self._first: asyncio.Task[set[ClosedConnection]] | None = None
+
+    async def start(self) -> None:
+        """Notes the connections that an earlier process on this port closed, so that they are not logged. The start of the other parts does
+        not wait for this."""
+        self._first = asyncio.create_task(self._found(), name="earlier connections to the server port")
+
+    async def run(self) -> None:
+        """Logs new refused connections until cancelled."""
+        assert self._first is not None
+        self._seen = await self._first
+        while True:
+            await self._sleep(_INTERVAL_S)
+            found = await self._found()
+            for connection in sorted(found - self._seen):
+                self._report(connection)
+            self._seen = found
+
+    async def stop(self) -> None:
+        if self._first is not None:
+            self._first.cancel()
+
+    async def _found(self) -> set[ClosedConnection]:
+        try:
+            return await asyncio.to_thread(self._look, self._port, self._host)
+        except OSError:  # this system does not support the query; the connections are refused anyway, but not logged
+            return set()
+
+    def _report(self, connection: ClosedConnection) -> None:
+        _REFUSED.inc()
+        if connection.host in self._named or len(self._named) >= _NAMED_MAX:
+            return
+        self._named.add(connection.host)
+        _log.warning(
+            "refused a connection to the server port: it was not gRPC, or TLS failed (Consul's agents cannot use this port)",
+            extra={"peer": connection.host},
+        )

@@ -1,0 +1,9 @@
+"""Sockets, name resolution and outgoing HTTP requests.
+
+``listening``      binds sockets; ``accepting`` takes their connections, within ``port_budgets``
+``sending``        detects a client that has stopped reading
+``name_lookup``    resolves host names, each in a thread of its own
+``client_tls``     TLS contexts for clients
+``http_exchange``  an HTTP request and its response, for checks and logins
+``http_route``     its way to a provider or to Kubernetes; ``proxies`` chooses the proxy
+"""

@@ -1,0 +1,160 @@
+"""Accepts connections within the budget of their port (``port_budgets``).
+
+The event loop's own server cannot do that, because it reports a connection with TLS only after the handshake.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import select
+import socket
+import ssl
+import struct
+from collections.abc import Callable
+from typing import Any, Final
+
+from prometheus_client import Counter
+
+from rostra.common.net.port_budgets import budget_of
+from rostra.connecting.keepalive import keep_alive
+
+BACKLOG: Final = 2048
+AT_ONCE: Final = 16
+"""Connections that one listener accepts in a turn of the event loop."""
+PAUSE_S: Final = 0.1
+"""How long a listener waits after the system could not accept a connection."""
+BEGIN_S: Final = 0.5
+"""Time for the last TLS handshakes of a listener that closes."""
+TLS_SHUTDOWN_S: Final = 365 * 86400.0
+"""Disables the event loop's limit of 30 s for closing a TLS connection, which would truncate a response that the client is still reading.
+Each protocol disconnects a closing connection that makes no progress."""
+_WITH_TLS: Final = {"http": "https", "dns": "dns_tls"}
+_TCP_INFO: Final = struct.Struct("=52xI")
+"""``tcpi_last_data_recv`` of Linux: milliseconds since a connection received its last bytes."""
+
+_REFUSED: Final = Counter(
+    "rostra_connections_refused", "Connections refused to reserve file descriptors for the Raft log and for peers", ["door"]
+)
+
+
+def as_streams(serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Any], limit: int) -> Callable[[], asyncio.Protocol]:
+    """Returns the protocol factory that ``asyncio.start_server`` would use."""
+    return lambda: asyncio.StreamReaderProtocol(asyncio.StreamReader(limit), serve)
+
+
+class Listener:
+    """Serves a bound socket until ``close``. ``door`` names the port. A refused connection gets ``refusal``, unless it expects
+    TLS, and is closed. While more connections wait than one turn accepts, ``on_wait`` is told for how many seconds they have waited."""
+
+    def __init__(
+        self,
+        door: str,
+        listener: socket.socket,
+        connect: Callable[[], asyncio.Protocol],
+        *,
+        refusal: bytes = b"",
+        tls: ssl.SSLContext | None = None,
+        handshake_timeout_s: float | None = None,
+        on_wait: Callable[[float], None] | None = None,
+    ) -> None:
+        self._budget = budget_of(door if tls is None else _WITH_TLS[door])
+        self._listener = listener
+        self._connect = connect
+        self._refusal = refusal if tls is None else b""
+        self._tls = tls
+        self._handshake_timeout_s = handshake_timeout_s if tls is not None else None
+        self._on_wait = on_wait
+        self._refused = _REFUSED.labels(door)
+        self._beginning: dict[asyncio.Task[None], socket.socket | None] = {}
+        """Connections that the protocol does not have yet, each with its socket until the event loop takes that."""
+        self._loop = asyncio.get_running_loop()
+        keep_alive(listener)
+        listener.listen(BACKLOG)
+        self._listen()
+
+    async def finish(self) -> None:
+        """Accepts no more connections, and waits at most ``BEGIN_S`` until the protocol has those that were accepted."""
+        if self._listener.fileno() >= 0:
+            self._accept()  # closing would reset the backlog
+        self._close_socket()
+        if self._beginning:
+            await asyncio.wait(self._beginning, timeout=BEGIN_S)
+
+    def close(self) -> None:
+        """Accepts no more connections. Those that the protocol has stay open."""
+        self._close_socket()
+        for task, connection in self._beginning.items():
+            task.cancel()
+            if connection is not None:
+                connection.close()
+
+    def _close_socket(self) -> None:
+        if self._listener.fileno() >= 0:
+            self._loop.remove_reader(self._listener.fileno())
+            self._listener.close()
+
+    def _listen(self) -> None:
+        if self._listener.fileno() >= 0:
+            self._loop.add_reader(self._listener.fileno(), self._accept)
+
+    def _accept(self) -> None:
+        for count in range(1, AT_ONCE + 1):
+            try:
+                connection, _ = self._listener.accept()
+            except (BlockingIOError, ConnectionAbortedError):
+                return
+            except OSError:  # no descriptor or no memory: the connection waits in the backlog
+                self._loop.remove_reader(self._listener.fileno())
+                self._loop.call_later(PAUSE_S, self._listen)
+                return
+            if count == AT_ONCE and self._on_wait is not None:
+                self._on_wait(_waited_s(connection))
+            if (admitted := self._budget.admit(connection)) is None:
+                self._refuse(connection)
+            else:
+                self._beginning[self._loop.create_task(self._begin(admitted), name="new connection")] = admitted
+
+    async def _begin(self, connection: socket.socket) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._beginning[task] = None
+        try:
+            await self._loop.connect_accepted_socket(
+                self._connect,
+                connection,
+                ssl=self._tls,
+                ssl_handshake_timeout=self._handshake_timeout_s,
+                ssl_shutdown_timeout=None if self._tls is None else TLS_SHUTDOWN_S,
+            )
+        except OSError:
+            pass  # the client is gone, or its handshake failed; the event loop has closed the socket
+        finally:
+            del self._beginning[task]
+
+    def _refuse(self, connection: socket.socket) -> None:
+        with connection, contextlib.suppress(OSError):
+            connection.setblocking(False)
+            connection.send(self._refusal)
+            connection.recv(65536)  # unread bytes would turn the close into a reset
+        self._refused.inc()
+
+
+def _waited_s(connection: socket.socket) -> float:
+    """How long the request of a new connection has waited. 0 unless it is TCP on Linux."""
+    try:
+        (waited_ms,) = _TCP_INFO.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size))
+    except (OSError, AttributeError, struct.error):
+        return 0.0
+    return float(waited_ms / 1000)
+
+
+def has_unread_bytes(transport: asyncio.BaseTransport) -> bool:
+    """Whether the system has received something that the event loop has not read yet. After a stall, timers run first. A transport
+    that is closing reads no more."""
+    connection = None if transport.is_closing() else transport.get_extra_info("socket")
+    if connection is None or connection.fileno() < 0:
+        return False
+    poll = select.poll()
+    poll.register(connection.fileno(), select.POLLIN)
+    return bool(poll.poll(0))

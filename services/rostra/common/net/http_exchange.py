@@ -1,0 +1,263 @@
+"""One HTTP/1.1 request and response on a new connection (RFC 9112), for health checks and logins.
+
+The parser of the head is lenient, because only the status code matters to a check: a service that sends both a length and a transfer
+coding, or line feeds without carriage returns, is healthy. httptools parses the body; it gets a strict head instead of the server's.
+
+A library such as httpx takes nine times as much processor time for each new connection (docs/design/local.md#checks).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import zlib
+from collections.abc import Callable, Iterable
+from typing import Final
+
+import httptools
+from msgspec import Struct, field
+
+from rostra.common.text.text_files import utf8_or_latin1
+from rostra.connecting.streams import hang_up, write_if_open
+
+MAX_HEAD: Final = 1 << 20
+"""Most bytes of a head, as in Go's client."""
+MAX_BODY: Final = 64 << 20
+"""No more of a body is read or decompressed after this many bytes, because it may be endless. It is far above the size of real pages:
+a server logs errors if its client hangs up early."""
+MAX_PIECES: Final = 1 << 20
+"""The same limit for the chunks of a body, because each takes time however small it is."""
+CHUNK: Final = 65_536
+SHOWN: Final = 80
+"""Bytes of an answer that is not HTTP in the error text."""
+WITH_CONTENT: Final = frozenset({"POST", "PUT", "PATCH"})
+"""Methods whose requests have a Content-Length even if it is 0 (RFC 9110 section 8.6); some servers require it."""
+WITHOUT_BODY: Final = frozenset({101, 204, 304})
+REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
+FRAMING: Final = frozenset({"content-length", "transfer-encoding"})
+"""The headers that say where a body ends."""
+GZIP: Final = frozenset({"gzip", "x-gzip"})
+
+_STATUS_LINE: Final = re.compile(rb"HTTP/\d[\d.]*[ \t]+((\d{3})(?!\S).*)")
+_END_OF_HEAD: Final = re.compile(rb"\n\r?\n")
+_FOLD: Final = re.compile(rb"\r?\n[ \t]+")
+
+
+class ExchangeError(Exception):
+    """There was no valid response. The text is the reason."""
+
+
+class NotHttp(ExchangeError):
+    """The answer is not HTTP. The text quotes its beginning."""
+
+
+class Tail:
+    """Keeps the last ``limit`` bytes that were written, and counts all. Consul too keeps the end of an output, not its beginning."""
+
+    def __init__(self, limit: int) -> None:
+        self.total = 0
+        self._limit = limit
+        self._kept = bytearray()
+
+    def write(self, data: bytes) -> None:
+        self.total += len(data)
+        self._kept += data
+        if len(self._kept) > 2 * self._limit:
+            del self._kept[: -self._limit]
+
+    @property
+    def data(self) -> bytes:
+        return bytes(self._kept[-self._limit :])
+
+    @property
+    def text(self) -> str:
+        """The kept bytes as text. Invalid UTF-8 becomes U+FFFD."""
+        return self.data.decode(errors="replace")
+
+
+class Response(Struct):
+    """A response. Its body may be incomplete: the connection was closed, the limit was reached, or the timeout expired."""
+
+    tail: Tail
+    status: int = 0
+    status_line: str = ""
+    """For example ``200 OK``: the server's text without the HTTP version."""
+    headers: dict[str, str] = field(default_factory=dict)
+    """Names in lower case. Of several headers with one name, the last."""
+    head_done: bool = False
+    is_complete: bool = False
+    """Whether the whole body was read."""
+
+
+def request_bytes(method: str, target: str, headers: Iterable[tuple[str, str]], body: bytes = b"") -> bytes:
+    """Returns the whole request. Raises ``ExchangeError`` if a header contains a line break."""
+    fields = [f"{name}: {value}" for name, value in headers]
+    if body or method in WITH_CONTENT:
+        fields.append(f"Content-Length: {len(body)}")
+    lines = [f"{method} {target} HTTP/1.1", *fields]
+    if any("\r" in line or "\n" in line for line in lines):
+        raise ExchangeError("invalid header field value")
+    return "\r\n".join([*lines, "Connection: close", "", ""]).encode(errors="replace") + body
+
+
+async def exchange(
+    streams: tuple[asyncio.StreamReader, asyncio.StreamWriter],
+    request: bytes,
+    response: Response,
+    *,
+    limit: int | None = MAX_BODY,
+    wants_body: Callable[[], bool] = lambda: True,
+    discard_s: float = 0.0,
+    decompresses: bool = False,
+) -> None:
+    """Sends the request, reads into ``response``, and closes the connection. ``wants_body`` is asked after the head; an unwanted body is
+    read and discarded for up to ``discard_s``. Raises ``ExchangeError`` and ``OSError`` only until the head is read."""
+    reader, writer = streams
+    try:
+        write_if_open(writer, request)
+        received = await _read_head(reader, response)
+        if wants_body():
+            is_gzip = decompresses and response.headers.get("content-encoding", "").lower() in GZIP
+            await _read_body(reader, response, received, limit, _Gunzip(response.tail) if is_gzip else None)
+        elif discard_s:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(discard_s):
+                    await _read_body(reader, Response(Tail(1), response.status, headers=response.headers), received, limit, None)
+    finally:
+        await hang_up(writer)
+
+
+async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
+    """Reads the head into ``response``, skips interim responses (1xx), and returns the part of the body that was read with the head. Raises
+    ``ExchangeError`` if the answer is not HTTP, or if the connection ends within the head."""
+    received = bytearray()
+    total = 0
+    while True:
+        data = await reader.read(CHUNK)
+        if not data:
+            raise ExchangeError("EOF")
+        total += len(data)
+        searched = max(0, len(received) - 2)
+        received += data
+        while True:
+            beginning = bytes(received[:SHOWN]).lstrip()
+            if not b"HTTP/".startswith(beginning[:5]):
+                raise _malformed(beginning)
+            end = _END_OF_HEAD.search(received, searched)
+            if end is None:
+                break
+            if head := bytes(received[: end.start()]).lstrip():
+                _take_head(head, response)
+            del received[: end.end()]
+            searched = 0
+            if response.head_done:
+                return bytes(received)
+        if total > MAX_HEAD:
+            raise ExchangeError(f"the head of the response is longer than {MAX_HEAD} bytes")
+
+
+async def _read_body(reader: asyncio.StreamReader, response: Response, received: bytes, limit: int | None, gunzip: _Gunzip | None) -> None:
+    """Writes the body to ``response.tail``, starting with the bytes ``received`` with the head. Stops at the end of the body or the
+    connection, at the first coding error, or after a little more than ``limit`` bytes."""
+    if response.status in WITHOUT_BODY:
+        response.is_complete = response.status != 101  # after it, another protocol begins
+        return
+    sink = gunzip or response.tail
+    collector = _Collector(response, sink)
+    parser = httptools.HttpResponseParser(collector)
+    data = _strict_head(response.headers) + received
+    try:
+        while data:
+            parser.feed_data(data)
+            if gunzip is not None:
+                await gunzip.flush()
+            if response.is_complete or (limit is not None and (sink.total > limit or collector.pieces > MAX_PIECES)):
+                return
+            data = await reader.read(CHUNK)
+        response.is_complete = FRAMING.isdisjoint(response.headers)  # only a body without a length ends with the connection
+    except (OSError, httptools.HttpParserError):
+        return
+
+
+def _take_head(head: bytes, response: Response) -> None:
+    line, _, rest = head.partition(b"\n")
+    found = _STATUS_LINE.fullmatch(line.rstrip(b"\r"))
+    if found is None:
+        raise _malformed(line)
+    response.status_line, response.status = utf8_or_latin1(found[1]), int(found[2])
+    response.headers.clear()
+    for field_line in _FOLD.sub(b" ", rest).split(b"\n"):
+        name, _, value = utf8_or_latin1(field_line).partition(":")
+        response.headers[name.strip().lower()] = value.strip()
+    response.head_done = not 100 <= response.status < 200 or response.status == 101
+
+
+def _strict_head(headers: dict[str, str]) -> bytes:
+    """Returns a head that tells httptools where the body ends. A transfer coding takes precedence over a length (RFC 9112 section 6.3)."""
+    length = headers.get("content-length", "")
+    if "chunked" in headers.get("transfer-encoding", "").lower():
+        framing = "Transfer-Encoding: chunked\r\n"
+    else:
+        framing = f"Content-Length: {length}\r\n" if length.isdecimal() else ""
+    return f"HTTP/1.1 200 OK\r\n{framing}\r\n".encode()
+
+
+def _malformed(received: bytes) -> ExchangeError:
+    line = received.partition(b"\n")[0].rstrip()[:SHOWN]
+    return NotHttp(f'malformed HTTP response "{line.decode("latin-1").encode("unicode_escape").decode()}"')
+
+
+class _Gunzip:
+    """Decompresses a body into ``tail``. Drops the rest after an error, and after ``MAX_BODY`` bytes of output: a kilobyte of gzip can hold
+    a megabyte. A body that does not begin like gzip passes unchanged. ``total`` counts the compressed bytes."""
+
+    def __init__(self, tail: Tail) -> None:
+        self.total = 0
+        self._tail = tail
+        self._waiting = bytearray()
+        self._member = zlib.decompressobj(zlib.MAX_WBITS | 16)
+        self._is_corrupt = self._is_plain = False
+
+    def write(self, data: bytes) -> None:
+        if not self.total:
+            self._is_plain = not data.startswith(b"\x1f")
+        self.total += len(data)
+        if self._is_plain:
+            self._tail.write(data)
+        else:
+            self._waiting += data
+
+    async def flush(self) -> None:
+        """Decompresses what was written, one chunk in each turn of the event loop."""
+        data, self._waiting = bytes(self._waiting), bytearray()
+        while not self._is_corrupt and self._tail.total < MAX_BODY:
+            if self._member.eof:  # another member may follow (RFC 1952 section 2.2)
+                self._member = zlib.decompressobj(zlib.MAX_WBITS | 16)
+            try:
+                output = self._member.decompress(data, CHUNK)
+            except zlib.error:
+                self._is_corrupt = True
+                return
+            self._tail.write(output)
+            data = self._member.unused_data or self._member.unconsumed_tail
+            if not data and len(output) < CHUNK:
+                return
+            await asyncio.sleep(0)
+
+
+class _Collector:
+    """Receives the callbacks of httptools."""
+
+    def __init__(self, response: Response, sink: Tail | _Gunzip) -> None:
+        self._response = response
+        self._sink = sink
+        self.pieces = 0
+
+    def on_body(self, body: bytes) -> None:
+        if not self._response.is_complete:
+            self.pieces += 1
+            self._sink.write(body)
+
+    def on_message_complete(self) -> None:
+        self._response.is_complete = True

@@ -1,0 +1,117 @@
+"""The way of an HTTP request to a provider or to Kubernetes: direct, or through a proxy. HTTPS passes the proxy in a tunnel."""
+
+from __future__ import annotations
+
+import os
+import re
+import ssl
+from base64 import b64encode
+from collections.abc import Iterable
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Final
+from urllib.parse import SplitResult, unquote, urlsplit
+
+from rostra.common.files.disk_threads import on_disk
+from rostra.common.model.addresses import host_port
+from rostra.common.net.client_tls import client_context
+from rostra.common.net.http_exchange import request_bytes
+from rostra.common.net.proxies import PORTS, proxy_for
+from rostra.connecting.streams import Streams, open_streams, write_if_open
+from rostra.errors import Unavailable
+
+MAX_HEAD: Final = 65_536
+"""Most bytes of a proxy's answer to CONNECT."""
+_HEAD: Final = re.compile(rb"HTTP/1\.\d (\d{3})\b.*?\n\r?\n", re.DOTALL)
+
+
+class ProxyError(Unavailable):
+    """The proxy opened no way to the server. The text names the proxy, but quotes neither its password nor its answer."""
+
+
+class HttpRoute:
+    """``proxy`` is a URL; empty: the variables of the environment decide, unless ``is_direct``. Raises ``ProxyError`` if the proxy's URL
+    is invalid."""
+
+    def __init__(self, server: SplitResult, proxy: str = "", *, is_direct: bool = False) -> None:
+        what = "the proxy" if proxy else f"the proxy in {server.scheme.upper()}_PROXY"
+        proxy = proxy or proxy_for(server, os.environ)
+        try:
+            self._proxy = http_url(proxy, what) if proxy and not is_direct else None
+        except Unavailable as error:
+            raise ProxyError(str(error)) from None
+        self.server = server
+
+    @property
+    def through(self) -> str:
+        """The words that name the proxy in a message; empty without one."""
+        return f" through the proxy {self._proxy.hostname}" if self._proxy else ""
+
+    def request(self, method: str, path: str, headers: Iterable[tuple[str, str]], body: bytes = b"") -> bytes:
+        """Returns the whole request. Without a tunnel, the proxy gets the whole URL (RFC 9112, section 3.2.2)."""
+        if self._proxy is None or self.server.scheme == "https":
+            return request_bytes(method, path, headers, body)
+        return request_bytes(method, f"http://{self.server.netloc.rpartition('@')[2]}{path}", [*headers, *_login(self._proxy)], body)
+
+    async def open(self, tls: ssl.SSLContext | None, server_name: str = "") -> Streams:
+        """Returns a connection for one ``request``. An HTTPS server needs ``tls``. Raises ``OSError`` or ``ProxyError``."""
+        host, port = endpoint(self.server)
+        if self.server.scheme == "http":
+            return await (_reach(self._proxy) if self._proxy else open_streams(host, port))
+        assert tls is not None
+        if self._proxy is None:
+            return await open_streams(host, port, ssl=tls, server_hostname=server_name or host)
+        reader, writer = await _reach(self._proxy)
+        try:
+            await _tunnel((reader, writer), self._proxy, host_port(host, port))
+            await writer.start_tls(tls, server_hostname=server_name or host)
+        except BaseException:
+            writer.transport.abort()
+            raise
+        return reader, writer
+
+
+def http_url(text: str, what: str) -> SplitResult:
+    """Parses a URL. Raises ``Unavailable``, which does not quote the URL, because it may have a password."""
+    with suppress(ValueError):
+        url = urlsplit(text)
+        if url.scheme in PORTS and url.hostname and url.port != 0 and url.hostname.encode("idna"):
+            return url
+    raise Unavailable(f"{what} must be a URL that begins with https:// or http://")
+
+
+def endpoint(url: SplitResult) -> tuple[str, int]:
+    return url.hostname or "", url.port or PORTS[url.scheme]
+
+
+async def _reach(proxy: SplitResult) -> Streams:
+    tls = await on_disk(client_context) if proxy.scheme == "https" else None
+    try:
+        return await open_streams(*endpoint(proxy), ssl=tls)
+    except OSError as error:
+        raise ProxyError(f"the proxy {proxy.hostname} cannot be reached: {error}") from None
+
+
+async def _tunnel(streams: Streams, proxy: SplitResult, server: str) -> None:
+    """Asks for a tunnel (RFC 9110, section 9.3.6). Leaves nothing in the reader, where it would pass for data that TLS has verified."""
+    reader, writer = streams
+    write_if_open(writer, "\r\n".join([f"CONNECT {server} HTTP/1.1", f"Host: {server}", *map(": ".join, _login(proxy)), "", ""]).encode())
+    received = b""
+    while (head := _HEAD.match(received, 0, MAX_HEAD)) is None:
+        data = b""
+        with suppress(OSError):
+            data = await reader.read(MAX_HEAD + 1)
+        if not data or len(received) > MAX_HEAD:
+            raise ProxyError(f"the proxy {proxy.hostname} gave no answer in HTTP")
+        received += data
+    status = int(head[1])
+    if not 200 <= status < 300:
+        phrase = f" {HTTPStatus(status).phrase}" if status in set(HTTPStatus) else ""
+        raise ProxyError(f"the proxy {proxy.hostname} answered {status}{phrase}")
+    if head.end() < len(received):
+        raise ProxyError(f"the proxy {proxy.hostname} sent data before the TLS handshake")
+
+
+def _login(proxy: SplitResult) -> list[tuple[str, str]]:
+    secret = unquote(f"{proxy.username}:{proxy.password or ''}").encode()
+    return [("Proxy-Authorization", f"Basic {b64encode(secret).decode()}")] if proxy.username else []

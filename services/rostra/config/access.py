@@ -1,0 +1,53 @@
+"""Rules for the ``acl`` block. Its settings have old names, which Consul 1.8 accepts with this precedence too."""
+
+from __future__ import annotations
+
+from ipaddress import ip_address
+
+from rostra.config.keys import SETTINGS
+from rostra.config.merged import Merged
+from rostra.config.raw_values import Diagnostics
+from rostra.config.rows.security import OLD_NAMES
+from rostra.config.values import shown
+
+
+def settle_access(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Decides the effective values of the ``acl`` block."""
+    _rename(merged, diagnostics)
+    values = merged.values
+    if values["acl_datacenter"] and "acl.enabled" not in merged.given:
+        merged.derive("acl.enabled", True, merged.origins["acl_datacenter"])
+    if values["acl_datacenter"] and not values["primary_datacenter"]:
+        merged.derive("primary_datacenter", values["acl_datacenter"], merged.origins["acl_datacenter"])
+    for path in ("acl.default_policy", "acl.down_policy"):
+        if not values[path]:
+            merged.derive(path, SETTINGS[path].default, "default")
+    if values["acl.enabled"] and (address := values["metrics_addr"]) and not ip_address(address.rpartition(":")[0].strip("[]")).is_loopback:
+        advice = "restrict access to your monitoring system, or use /v1/agent/metrics"
+        diagnostics.warn(merged.origin("metrics_addr"), f"metrics_addr: {address} answers without a token: {advice}")
+    if not values["acl.enabled"]:
+        _warn_of_unused(merged, diagnostics)
+    elif values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()) and not values["acl.enable_token_replication"]:
+        primary = shown(values["primary_datacenter"])
+        diagnostics.warn(merged.origin("primary_datacenter"), f"tokens of the datacenter {primary} are not valid here: to copy them, set "
+                      "acl.enable_token_replication")  # fmt: skip
+
+
+def _rename(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Takes over values that only an old name has."""
+    taken = {path for path in merged.given if merged.values[path] != ""}
+    for old, new in OLD_NAMES.items():
+        if old not in taken:
+            continue
+        if new not in taken:
+            merged.derive(new, merged.values[old], merged.origins[old])
+            taken.add(new)
+        elif merged.values[new] != merged.values[old]:
+            diagnostics.warn(merged.origin(old), f"{old} is not used: {merged.origins[new]} has another value for {new}")
+
+
+def _warn_of_unused(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Warns of settings that look as if access control were on."""
+    unused = [path for path, key in SETTINGS.items() if key.field.startswith("acl.") and merged.values[path] != key.default]
+    if unused:
+        diagnostics.ignore(merged.origins[unused[0]], f"{', '.join(unused)}: not used, because acl.enabled is not true")

@@ -1,0 +1,306 @@
+"""Rules for a node that gets its certificate from the cluster: by ``-init``, ``-init-from``, ``-invite`` or ``auto_encrypt``
+(docs/design/admission.md). They run before all other rules, and set what a file would set.
+
+The data folder of an admitted node decides, with or without the flags. So a restart never falls back to plaintext.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from rostra.common.admission.cluster_file import MAX_BYTES, ClusterFile, FirstTokens, read_cluster_file
+from rostra.common.admission.folder import AdmissionFolder, Papers
+from rostra.common.admission.invitation import Invite, read_invitation
+from rostra.common.files.shared_folder import own_folder
+from rostra.common.model.admission import MAX_FORMER
+from rostra.common.model.first_index import Saved
+from rostra.common.text.text_files import decode
+from rostra.config.key import Value
+from rostra.config.merged import Merged
+from rostra.config.raw_values import Diagnostics
+from rostra.config.values import shown
+from rostra.errors import BadRequest, ConfigError, RostraError
+
+ORIGIN: Final = "admission"
+AGENTS: Final = "tls.internal_rpc"
+UNSET_IF_EMPTY: Final = ("acl.default_policy", "acl.tokens.agent")
+"""For the other defaults of an admitted node, an empty value is a choice: no backups, or the default token for DNS."""
+HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
+"""A DNS name for a certificate, in lower case."""
+PIPE_IS_FOR_BACKUP: Final = "a pipe can bring only a backup. The agent reads cluster.json more than once, so save it as a file"
+NO_INIT_ON_ETCD: Final = "init is not for a log on etcd: run rostra init, and start every server with -init-from cluster.json"
+
+
+class Admitted(NamedTuple):
+    """``extra`` has values by their path in ``Settings``. ``founds``: see ``settle_server``."""
+
+    extra: Mapping[str, Value] = {}
+    founds: int | None = None
+    papers: Papers | None = None
+    ports: tuple[str, ...] = ()
+    """The admission ports that the invitation or ``cluster.json`` names."""
+
+
+def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> Admitted:
+    """Sets what follows from ``-init``, from the invitation, or from an earlier admission."""
+    values = merged.values
+    asked = [path for path in ("init" if values["init"] else "init_from", "invite", "invite_file") if values[path]]
+    if len(asked) > 1:
+        diagnostics.problem(merged.origin(asked[1]), f"{asked[1]} contradicts {asked[0]}: leave one of them out")
+    for name in values["certificate_names"]:
+        if not (name.isascii() and HOST_NAME.fullmatch(name.lower())):
+            diagnostics.problem(merged.origin("certificate_names"), f"certificate_names: {shown(name)} is not a DNS name")
+    if is_dev or not values["data_dir"]:
+        for path in (*asked, *(("auto_encrypt.tls",) if values["auto_encrypt.tls"] else ())):
+            diagnostics.problem(merged.origin(path), f"{path} keeps a certificate in the data directory: add -data-dir, and leave -dev out")
+            diagnostics.bad_paths.add(path)
+        return Admitted()
+    folder = AdmissionFolder(own_folder(values["data_dir"]))
+    try:
+        papers = folder.read_papers()
+    except RostraError as error:
+        diagnostics.problem(merged.origin("data_dir"), str(error))
+        raise ConfigError(diagnostics.problems) from None  # the later rules would take the node for an open one, and mislead
+    if papers is None and not asked:
+        return _auto_encrypt(merged, folder, diagnostics)
+    invite = _invitation(merged, papers, folder, diagnostics)
+    file = _cluster_file(merged, papers, folder, diagnostics)
+    if file is not None:
+        invite = file.invite(for_servers=True)
+    if papers is None and values["init"] and not values["server"]:
+        diagnostics.problem(merged.origin("init"), "init is for the first server: add -server")
+    on_etcd = values["consensus_engine"] == "etcd"
+    if papers is None and on_etcd and values["init"] and not values["init_from"]:
+        diagnostics.problem(merged.origin("init"), NO_INIT_ON_ETCD)
+    fixed = _fixed(papers, invite, folder)
+    if on_etcd:
+        del fixed["bootstrap"], fixed["bootstrap_expect"]  # no election waits for them
+    elif (asked[:1] == ["init_from"] and not values["init"]) or (papers is not None and papers.first_tokens.management):
+        del fixed["bootstrap_expect"]
+    for path, value in fixed.items():
+        _fix(merged, path, value, diagnostics)
+    for path, value in _implied(papers, folder, is_server=values["server"]).items():
+        if path not in merged.given or (path in UNSET_IF_EMPTY and not values[path]):
+            _give(merged, path, value)
+    if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
+        diagnostics.problem(merged.origin("primary_datacenter"), "a secure cluster has one datacenter; connect others with rostra link")
+    extra: dict[str, Value] = {"admission.is_on": True, f"{AGENTS}.renews_itself": True}
+    ports = invite.addresses if invite is not None else ()
+    if papers is None:
+        has_addresses = values["retry_join"] or values["start_join"] or values["servers"]
+        if invite is not None and not (invite.addresses or has_addresses or values["bootstrap_expect"] == 1):
+            diagnostics.problem(merged.origin(asked[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
+        return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"], ports=ports)
+    extra["join.retry_join"] = (*papers.servers, *(_hosts_to_join(invite) if invite is not None else ()))
+    if invite is not None and not papers.knows(invite.fingerprint):
+        extra["admission.unknown_authority"] = invite.fingerprint
+    if papers.is_first:
+        extra["admission.backup"] = Saved(papers.backup_index, papers.backup_time_s)
+        return Admitted(
+            extra | {"admission.first_tokens": FirstTokens(folder.admin_token())}, founds=int(not papers.servers), papers=papers
+        )
+    founds = values["bootstrap_expect"] if papers.first_tokens.management else 0
+    return Admitted(extra | {"admission.first_tokens": papers.first_tokens}, founds=founds, papers=papers, ports=ports)
+
+
+def _hosts_to_join(invite: Invite) -> list[str]:
+    """The hosts of ``rostra init -servers``. Their names still lead to the cluster when all servers have new addresses."""
+    return [] if invite.expires_s else [address.rpartition(":")[0] for address in invite.addresses]
+
+
+def _fixed(papers: Papers | None, invite: Invite | None, folder: AdmissionFolder) -> dict[str, Value]:
+    """The settings that no source may change."""
+    fixed: dict[str, Value] = {
+        f"{AGENTS}.ca_file": str(folder.authority),
+        f"{AGENTS}.ca_path": "",
+        f"{AGENTS}.cert_file": str(folder.certificate),
+        f"{AGENTS}.key_file": str(folder.key),
+        f"{AGENTS}.verify_incoming": True,
+        f"{AGENTS}.verify_server_hostname": True,
+        "acl.enabled": True,
+        "encrypt": "",
+        "disable_keyring_file": False,
+        "bootstrap": False,
+        "bootstrap_expect": 0,
+    }
+    if papers is not None:
+        return fixed | {"server": papers.is_server, "node_name": papers.node, "datacenter": papers.datacenter, "domain": papers.domain}
+    if invite is not None:
+        return fixed | {"server": invite.for_servers, "datacenter": invite.datacenter, "domain": invite.domain}
+    return fixed
+
+
+def _implied(papers: Papers | None, folder: AdmissionFolder, *, is_server: bool) -> dict[str, Value]:
+    """The defaults of an admitted node."""
+    implied: dict[str, Value] = {"acl.default_policy": "deny", "datacenter": "dc1"}
+    if is_server:
+        implied["backup.to"] = str(folder.data / "backups")
+    if papers is not None:
+        implied |= {"acl.tokens.agent": papers.token, "acl.tokens.dns": papers.token}
+    return implied
+
+
+def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, diagnostics: Diagnostics) -> Invite | None:
+    """Reads the invitation. An admitted node needs none, so it only refuses one that is surely of another cluster."""
+    path = "invite" if merged.values["invite"] else "invite_file"
+    if not (text := merged.values[path]):
+        return None
+    try:
+        if path == "invite_file":
+            text = _text_of(Path(text))
+        invite = read_invitation(text)
+    except (OSError, RostraError) as error:
+        if papers is None:
+            problem = f"{error.filename}: {error.strerror}" if isinstance(error, OSError) else str(error)
+            if isinstance(error, IsADirectoryError) and os.path.isfile(file := os.path.join(text, "invite")):
+                problem += f": use -invite-file {file}"
+            diagnostics.problem(merged.origin(path), problem)
+        return None
+    if papers is None and invite.for_servers and merged.values["servers"]:
+        diagnostics.problem(merged.origin(path), "this invitation is for servers: rostra invite -edge creates one for replicas")
+        return None
+    if papers is None:
+        merged.derive("invite", text, merged.origins[path])
+    elif _is_of_other_cluster(papers, invite):
+        diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {folder.data}: use an empty data directory")
+    return invite
+
+
+def _cluster_file(merged: Merged, papers: Papers | None, folder: AdmissionFolder, diagnostics: Diagnostics) -> ClusterFile | None:
+    """Reads the file of ``init_from``. The setting stays only for a backup, which implies ``init``. An admitted node needs no file, so it
+    only refuses one that is surely of another cluster."""
+    path, origin = merged.values["init_from"], merged.origin("init_from")
+    if not path:
+        return None
+    if papers is None and "server" not in merged.given:
+        _give(merged, "server", True, merged.origins["init_from"])
+    try:
+        if (data := _unless_backup(path)) is None:
+            merged.derive("init", True, merged.origins["init_from"])
+            if (mistake := why_no_cluster_file(path)) and merged.values["bootstrap_expect"]:
+                diagnostics.problem(origin, f"{path}: {mistake}. With a backup, leave bootstrap_expect out")
+                merged.derive("bootstrap_expect", 0, ORIGIN)  # one message is enough
+            return None
+        file = read_cluster_file(data)
+    except (OSError, RostraError) as error:
+        if papers is None:
+            diagnostics.problem(origin, f"{path}: {error.strerror if isinstance(error, OSError) else error}")
+        return None
+    if merged.values["init"]:
+        diagnostics.problem(merged.origin("init"), f"leave init out: with {path}, all servers start the same way, with -bootstrap-expect")
+    elif papers is not None and _is_of_other_cluster(papers, file.invite(for_servers=True), file.heritage.fingerprints):
+        diagnostics.problem(origin, f"{path} is of another cluster than {folder.data}: use this cluster's file, or an empty data directory")
+    elif papers is not None and not papers.is_server:
+        diagnostics.problem(origin, f"{folder.data} is the data directory of a client: use an empty one for a server")
+    merged.derive("init_from", "", merged.origins["init_from"])
+    return file
+
+
+def _is_of_other_cluster(papers: Papers, invite: Invite, authorities: Sequence[bytes] = ()) -> bool:
+    """An unknown CA proves nothing: it may have been made while the node was off. But two lists that both go back to the first CA of one
+    cluster have that one in common. ``authorities`` are the fingerprints in ``cluster.json``."""
+    if papers.knows(invite.fingerprint) or any(map(papers.knows, authorities)):
+        return False
+    if any(_plain(path, getattr(invite, path)) != _plain(path, getattr(papers, path)) for path in ("datacenter", "domain")):
+        return True
+    return all(0 < len(each) <= MAX_FORMER for each in (authorities, papers.authorities))
+
+
+def why_no_cluster_file(path: str) -> str:
+    """Returns the cure for a path that is taken for a backup, although it may be meant as ``cluster.json``; otherwise an empty string."""
+    if os.path.isfile(file := os.path.join(path, "cluster.json")):
+        return f"a directory stands for the backups in it. To start from the secrets of rostra init, use -init-from {file}"
+    return PIPE_IS_FOR_BACKUP if is_pipe(path) else ""
+
+
+def is_pipe(path: str) -> bool:
+    """Whether the path can be read only once, like ``/dev/stdin``."""
+    return os.path.exists(path) and not os.path.isfile(path) and not os.path.isdir(path)
+
+
+def _unless_backup(path: str) -> bytes | None:
+    """The content of the file; None for a backup, which a bucket, a folder or a pipe can hold too."""
+    from rostra.common.backup.archive import GZIP_MAGIC, is_sealed  # only -init-from pays for it
+
+    if "://" in path or (os.path.exists(path) and not os.path.isfile(path)):
+        return None
+    with open(path, "rb") as file:
+        data = file.read(MAX_BYTES)
+    return None if data.startswith(GZIP_MAGIC) or is_sealed(data) else data
+
+
+def _text_of(path: Path) -> str:
+    with path.open("rb") as file:
+        try:
+            return decode(file.read(65536))
+        except ValueError as error:
+            raise BadRequest(f"this is no invitation: {path} is {error}") from None
+
+
+def _fix(merged: Merged, path: str, value: Value, diagnostics: Diagnostics) -> None:
+    if path in merged.given and _plain(path, merged.values[path]) != _plain(path, value):
+        problem = (
+            f"leave {path} out: with -init, -init-from or -invite it is {shown(value) if value or value is False else 'set by the agent'}"
+        )
+        if path == "server" and (merged.values["invite"] or merged.values["invite_file"]):
+            problem = f"this node is invited as a {'server' if value else 'client'}: rostra invite -server creates server invitations"
+        diagnostics.problem(merged.origin(path), problem)
+    _give(merged, path, value)
+
+
+def _plain(path: str, value: Value) -> Value:
+    return value.lower().removesuffix(".") if path in ("datacenter", "domain") else value
+
+
+def _give(merged: Merged, path: str, value: Value, origin: str = ORIGIN) -> None:
+    merged.derive(path, value, origin)
+    merged.given.add(path)
+
+
+def _auto_encrypt(merged: Merged, folder: AdmissionFolder, diagnostics: Diagnostics) -> Admitted:
+    """A client gets its certificate from a server."""
+    values = merged.values
+    if not values["auto_encrypt.tls"]:
+        return Admitted()
+    if values["server"]:
+        diagnostics.problem(merged.origin("auto_encrypt.tls"), "auto_encrypt.tls is for clients: a server has allow_tls and a certificate")
+        return Admitted()
+    for text in values["auto_encrypt.ip_san"]:
+        try:
+            ip_address(text)
+        except ValueError:
+            diagnostics.problem(merged.origin("auto_encrypt.ip_san"), f"auto_encrypt.ip_san: {shown(text)} is not an IP address")
+    _give(merged, f"{AGENTS}.cert_file", str(folder.certificate), merged.origins["auto_encrypt.tls"])
+    _give(merged, f"{AGENTS}.key_file", str(folder.key), merged.origins["auto_encrypt.tls"])
+    return Admitted({f"{AGENTS}.renews_itself": True})
+
+
+def settle_credential_lifetime(merged: Merged, diagnostics: Diagnostics) -> None:
+    """A node reports when its certificate is half over, so its credential must last longer."""
+    path, least_s = "credential_lifetime", 2 * merged.values["certificate_lifetime"]
+    if merged.values[path] >= least_s:
+        return
+    if path in merged.given:
+        diagnostics.problem(merged.origin(path), f"{path} must be at least twice certificate_lifetime")
+    else:
+        merged.derive(path, least_s, ORIGIN)
+
+
+def settle_issuing(merged: Merged, admitted: Admitted, diagnostics: Diagnostics) -> dict[str, Value]:
+    """Decides whether this node issues certificates. Must run after ``settle_tls``."""
+    values, path = merged.values, "auto_encrypt.allow_tls"
+    if admitted.founds is not None:
+        return {"admission.issues": values["server"]}
+    if not values[path]:
+        return {}
+    if not (values["server"] and values[f"{AGENTS}.cert_file"] and values["data_dir"]):
+        diagnostics.ignore(merged.origin(path), f"{path} has no effect: it is for a server with a data directory and a certificate")
+        return {}
+    if not values["acl.enabled"]:
+        diagnostics.warn(merged.origin(path), "without access control, anyone who can connect to ports.admission gets a certificate")
+    return {"admission.issues": True, f"{AGENTS}.client_authorities": str(AdmissionFolder(values["data_dir"]).client_authorities)}

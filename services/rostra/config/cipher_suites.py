@@ -1,0 +1,34 @@
+"""Reads ``tls_cipher_suites``. Consul has the IANA names of the suites of TLS 1.2; OpenSSL and gRPC have shorter ones."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from rostra.config.raw_values import did_you_mean
+from rostra.config.values import shown
+
+_CIPHERS: Final = {
+    "AES_128_GCM_SHA256": "AES128-GCM-SHA256",
+    "AES_256_GCM_SHA384": "AES256-GCM-SHA384",
+    "CHACHA20_POLY1305_SHA256": "CHACHA20-POLY1305",
+    "CHACHA20_POLY1305": "CHACHA20-POLY1305",
+    "AES_128_CBC_SHA256": "AES128-SHA256",
+    "AES_128_CBC_SHA": "AES128-SHA",
+    "AES_256_CBC_SHA": "AES256-SHA",
+}
+SUITES: Final[Mapping[str, str]] = {
+    f"TLS_ECDHE_{key}_WITH_{iana}": f"ECDHE-{key}-{short}" for key in ("ECDSA", "RSA") for iana, short in _CIPHERS.items()
+}
+_NEVER_OFFERED: Final = ("TLS_RSA_WITH_", "TLS_AES_", "TLS_CHACHA20_")
+"""Suites without forward secrecy, and those of TLS 1.3, which cannot be chosen. They may be in a list beside others."""
+
+
+def openssl_names(text: str) -> tuple[str, ...]:
+    """Returns OpenSSL's names for a list with commas; none only for an empty list. Raises ``ValueError``."""
+    names = [name.strip() for name in text.split(",") if name.strip()]
+    usable = [name for name in names if not name.startswith(_NEVER_OFFERED)]
+    for name in usable or names:
+        if name not in SUITES:
+            raise ValueError(f"{shown(name)} is not a cipher suite of TLS 1.2 with ECDHE{did_you_mean(name, SUITES)}")
+    return tuple(dict.fromkeys(SUITES[name] for name in usable))

@@ -1,0 +1,32 @@
+"""Rules for the ``ui_config`` block and its old names."""
+
+from __future__ import annotations
+
+import re
+
+from rostra.config.keys import SETTINGS
+from rostra.config.merged import Merged
+from rostra.config.raw_values import Diagnostics
+from rostra.config.rows.doors import OLD_CONSOLE_NAMES
+from rostra.config.values import shown
+
+PATH, DASHBOARDS = "ui_config.content_path", "ui_config.dashboard_url_templates"
+_CONTENT_PATH = re.compile(r"[A-Za-z0-9_/-]*")
+_TAKEN = ("/v1/", "/dns-query/")
+
+
+def settle_console(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Decides where the console is. Its path begins and ends with one slash."""
+    for old, new in OLD_CONSOLE_NAMES.items():
+        if old in merged.given and new not in merged.given:
+            merged.derive(new, merged.values[old], merged.origins[old])
+    text = merged.values[PATH]
+    path = re.sub("/+", "/", f"/{text}/")
+    if not _CONTENT_PATH.fullmatch(text):
+        diagnostics.problem(merged.origin(PATH), f"{PATH}: {shown(text)} has more than letters, digits, -, _ and /")
+    elif path.startswith(_TAKEN):
+        diagnostics.problem(merged.origin(PATH), f"{PATH}: {shown(text)} is the path of an API")
+    merged.derive(PATH, SETTINGS[PATH].default if path == "/" else path, merged.origins[PATH])
+    for name, url in merged.values[DASHBOARDS].items():
+        if not url.startswith(("http://", "https://")):
+            diagnostics.problem(merged.origin(DASHBOARDS), f"{DASHBOARDS}: {name}: {shown(url)} does not begin with http:// or https://")

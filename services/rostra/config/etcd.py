@@ -1,0 +1,99 @@
+"""Rules for ``consensus_engine`` and the ``etcd`` block."""
+
+from __future__ import annotations
+
+from ipaddress import ip_address
+from typing import Final
+
+from rostra.config.merged import Merged
+from rostra.config.raw_values import Diagnostics
+from rostra.config.values import shown, without_scheme
+
+PORT: Final = 2379
+TOGETHER: Final = (("cert_file", "key_file"), ("user", "password_file"))
+ONLY_RAFT: Final = (
+    "bootstrap",
+    "performance.raft_multiplier",
+    "autopilot.cleanup_dead_servers",
+    "autopilot.server_stabilization_time",
+)
+"""Settings of the built-in Raft. The log on etcd has no members to choose, and etcd has timeouts of its own."""
+
+
+def is_on_etcd(merged: Merged) -> bool:
+    """Whether this process keeps the log on etcd."""
+    return merged.values["consensus_engine"] == "etcd" and "consensus" in merged.values["roles"]
+
+
+def settle_etcd(merged: Merged, diagnostics: Diagnostics, *, is_admitted: bool) -> None:
+    """Checks the settings in the processes that use them: the one with consensus, and on an admitted server the one with gossip, which
+    reads the secrets from the log."""
+    given = [path for path in merged.values if path.startswith("etcd.") and merged.values[path]]
+    roles = merged.values["roles"]
+    if not ("consensus" in roles or (is_admitted and merged.values["server"] and "gossip" in roles)):
+        return
+    if merged.values["consensus_engine"] != "etcd":
+        if given and "consensus_engine" not in diagnostics.bad_paths:
+            diagnostics.problem(merged.origin(given[0]), f"{given[0]} is for a log on etcd: add -consensus-engine=etcd")
+        return
+    _settle_endpoints(merged, diagnostics)
+    prefix = merged.values["etcd.prefix"]
+    if prefix and not prefix.strip("/"):
+        diagnostics.problem(merged.origin("etcd.prefix"), f"etcd.prefix: {shown(prefix)} has no name, as in /rostra/dc1/")
+    elif prefix:
+        merged.derive("etcd.prefix", prefix.rstrip("/") + "/", merged.origins["etcd.prefix"])
+    for names in TOGETHER:
+        for name, other in (names, names[::-1]):
+            if merged.values[f"etcd.{name}"] and not merged.values[f"etcd.{other}"]:
+                diagnostics.problem(merged.origin(f"etcd.{name}"), f"etcd.{name} needs etcd.{other} too")
+    if merged.values["etcd.cert_file"] and not merged.values["etcd.ca_file"]:
+        diagnostics.problem(merged.origin("etcd.cert_file"), "etcd.cert_file needs etcd.ca_file, which enables TLS")
+    if is_admitted:
+        _require_protection(merged, diagnostics)
+    if unused := [path for path in ONLY_RAFT if path in merged.given]:
+        diagnostics.warn(merged.origin("consensus_engine"), f"{', '.join(unused)}: no effect, because the log is on etcd")
+
+
+def _require_protection(merged: Merged, diagnostics: Diagnostics) -> None:
+    """The log of a secure cluster has the key of its certificate authority. Only loopback may carry it without TLS and a login."""
+    values = merged.values
+    remote = [endpoint for endpoint in values["etcd.endpoints"] if not _is_loopback(endpoint)]
+    missing = [] if values["etcd.ca_file"] else ["etcd.ca_file for TLS"]
+    if not (values["etcd.user"] or values["etcd.cert_file"]):
+        missing.append("etcd.user or etcd.cert_file for a login")
+    if remote and missing:
+        reason = f"the log of a secure cluster has all its secrets, and {shown(remote[0])} is not on loopback"
+        diagnostics.problem(merged.origin("etcd.endpoints"), f"{reason}: add {', and '.join(missing)}")
+
+
+def _is_loopback(endpoint: str) -> bool:
+    """No name is resolved: it could lead elsewhere later."""
+    host = endpoint.rpartition(":")[0].strip("[]")
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
+
+
+def _settle_endpoints(merged: Merged, diagnostics: Diagnostics) -> None:
+    path = "etcd.endpoints"
+    endpoints = merged.values[path]
+    if not endpoints and path not in diagnostics.bad_paths and not diagnostics.is_partial:
+        diagnostics.problem(merged.origin(path), "a log on etcd needs the addresses of the etcd members: add -etcd-endpoint=HOST:PORT")
+    if merged.values["etcd.ca_file"]:
+        wrong, problem = "http://", "is without TLS, but etcd.ca_file enables it: use https://"
+    else:
+        wrong, problem = "https://", "needs etcd.ca_file, which enables TLS"
+    for endpoint in endpoints:
+        if endpoint.startswith(wrong):
+            diagnostics.problem(merged.origin(path), f"{path}: {shown(endpoint)} {problem}")
+    merged.derive(path, tuple(dict.fromkeys(_with_port(without_scheme(each)) for each in endpoints)), merged.origins[path])
+
+
+def _with_port(endpoint: str) -> str:
+    """Adds etcd's port to ``host``, ``::1`` or ``[::1]`` without one."""
+    if endpoint.endswith("]"):
+        return f"{endpoint}:{PORT}"
+    if endpoint.startswith("[") or endpoint.count(":") == 1:
+        return endpoint
+    return f"[{endpoint}]:{PORT}" if ":" in endpoint else f"{endpoint}:{PORT}"

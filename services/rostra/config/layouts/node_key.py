@@ -1,0 +1,110 @@
+"""Rules for ``-node-key-file``, with which a secure server runs on several hosts (docs/design/admission.md#a-server-on-several-hosts)."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from rostra.common.admission.folder import AdmissionFolder, Papers
+from rostra.common.files.shared_folder import own_folder
+from rostra.common.net.listening import UNIX
+from rostra.config.admission import Admitted, is_pipe
+from rostra.config.key import Value
+from rostra.config.merged import Merged
+from rostra.config.raw_values import Diagnostics
+from rostra.config.roles import SERVER_ROLES, WITHOUT_DOOR
+from rostra.errors import RostraError
+
+PATH: Final = "node_key_file"
+
+
+def on_tcp(addresses: Sequence[str]) -> list[str]:
+    """The addresses that are no unix sockets."""
+    return [each for each in addresses if not each.startswith(UNIX)]
+
+
+def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics, *, spans_hosts: bool) -> Admitted:
+    """Reads the key, and derives the node ID. Must run after ``settle_roles``. A data folder that has the key needs no file."""
+    values, papers = merged.values, admitted.papers
+    if not (values[PATH] or (papers is not None and papers.shares_key)):
+        return admitted
+    from rostra.common.admission.node_key import node_id_of  # only such a server pays for it
+
+    origin = merged.origin(PATH if values[PATH] else "data_dir")
+    try:
+        _check_layout(merged, admitted)
+        key = _key(values[PATH], AdmissionFolder(own_folder(values["data_dir"])), papers)
+    except RostraError as error:
+        diagnostics.problem(origin, f"{PATH}: {error}")
+        return admitted
+    merged.derive("node_id", node_id_of(key, values["node_name"]), PATH)
+    merged.given.add("node_id")
+    is_apart = bool(on_tcp(values["upstreams.gossip"])) and (spans_hosts or not WITHOUT_DOOR.issuperset(values["roles"]))
+    extra: dict[str, Value] = {
+        "admission.node_key": key,
+        "admission.is_apart": is_apart,
+        "admission.known_ports": admitted.ports,
+        "join.retry_join": papers.servers if papers is not None else (),  # the hosts of the invitation may run no gossip
+    }
+    founds = admitted.founds
+    if "consensus" not in values["roles"]:  # gossip must know that it is the only server, also after it has lost its folder
+        founds = founds or values["bootstrap_expect"]
+    return admitted._replace(extra={**admitted.extra, **extra}, founds=founds)
+
+
+def _check_layout(merged: Merged, admitted: Admitted) -> None:
+    """Raises ``RostraError`` if the processes could not become one server."""
+    values = merged.values
+    if values["auto_encrypt.tls"] or values["auto_encrypt.allow_tls"]:
+        raise RostraError("with auto_encrypt, the roles of a node must share a data directory: remove one of the two settings")
+    if values["consensus_engine"] == "etcd":
+        raise RostraError("the roles of a secure server on etcd must share a data directory: omit the node key, or use Raft")
+    if admitted.founds is None or not values["server"]:
+        raise RostraError("it is for a server of a secure cluster: add -data-dir and -init-from cluster.json")
+    if not values["node_name"]:
+        raise RostraError("add -node, with the same name for each process of the server")
+    if values["node_id"]:
+        raise RostraError("the node ID follows from the key: leave node_id out")
+    if "gossip" not in values["roles"] and SERVER_ROLES.intersection(values["roles"]) and not on_tcp(values["upstreams.gossip"]):
+        raise RostraError("add -gossip HOST:PORT. Or run this role in the gossip process, with -roles")
+    if admitted.papers is not None:
+        return
+    if values["init"] and not values["init_from"]:
+        raise RostraError("with -init, each process would create its own CA: run rostra init, and use -init-from cluster.json")
+    if "gossip" in values["roles"] and values["bootstrap_expect"] > 1 and not (values["retry_join"] or values["start_join"]):
+        raise RostraError("add -retry-join with the hosts on which the other servers run gossip")
+
+
+def _key(file: str, folder: AdmissionFolder, papers: Papers | None) -> bytes:
+    from rostra.common.admission.node_key import read_node_key, token_of
+
+    if papers is not None and not papers.shares_key:
+        raise RostraError(f"the node in {folder.data} has a key of its own: omit the file, or remove the node and use an empty directory")
+    stored = _stored_key(folder)
+    if papers is not None and not (file and Path(file).is_file()):
+        if stored is None:
+            raise RostraError(f"{folder.key} is missing or damaged: start with the key of this server as -node-key-file")
+        return stored
+    if is_pipe(file):
+        raise RostraError(f"{file}: the agent reads the key more than once, so save it as a file")
+    key = read_node_key(Path(file))
+    is_own = papers is None or (stored == key if stored is not None else papers.token == token_of(key, papers.node))
+    if not is_own:
+        raise RostraError(
+            f"{folder.data} has another key than {file}: use that key. To change it, remove the node and use empty directories"
+        )
+    return key
+
+
+def _stored_key(folder: AdmissionFolder) -> bytes | None:
+    """None if the file is missing or damaged. The start then writes it again."""
+    from rostra.common.admission.node_key import read_node_key
+
+    try:
+        return read_node_key(folder.key)
+    except RostraError:
+        if folder.key.exists() and not os.access(folder.key, os.R_OK):
+            raise
+        return None

@@ -1,0 +1,248 @@
+"""Builds ``Settings``: reads arguments, variables and files, merges them with the defaults, derives the rest, reports all problems."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from copy import copy
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from rostra.config.access import settle_access
+from rostra.config.addresses.machine import Machine, this_machine
+from rostra.config.admission import settle_admission, settle_credential_lifetime, settle_issuing
+from rostra.config.audit import settle_audit
+from rostra.config.console import settle_console
+from rostra.config.etcd import settle_etcd
+from rostra.config.files import READERS, list_files, read_files, read_fragments
+from rostra.config.flags import read_flags, read_variables, split_flags, split_variables, values_of
+from rostra.config.key import Value
+from rostra.config.keys import FLAGS, SETTINGS
+from rostra.config.layouts.dev_node import settle_dev_node
+from rostra.config.layouts.node_key import settle_node_key
+from rostra.config.layouts.shared import imply_server, settle_shared
+from rostra.config.merged import Merged, merge
+from rostra.config.network import settle_addresses
+from rostra.config.public_grpc import settle_public_grpc
+from rostra.config.raw_values import Diagnostics
+from rostra.config.repeated_ids import settle_repeated_ids
+from rostra.config.replica import settle_replica, settle_replica_address
+from rostra.config.roles import check_doors, settle_roles, settle_upstreams
+from rostra.config.rules import (
+    check_agentless,
+    check_backups,
+    check_external_checks,
+    check_look_ups,
+    check_telemetry,
+    check_web_origins,
+    settle_data_dir,
+    settle_domains,
+    settle_http_timeouts,
+    settle_identity,
+    settle_kubernetes,
+    settle_log_level,
+    settle_server,
+    settle_watches,
+)
+from rostra.config.settings import Settings
+from rostra.config.tls import RENEWS_ITSELF, check_grpc_protocol, renewed_sections, settle_tls, warn_of_plaintext
+from rostra.config.values import ALL_ROLES, from_text, shown
+from rostra.errors import ConfigError
+
+HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S = 1.0, 1.0  # times raft_multiplier, as Consul documents it
+DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S = 0.035, 0.052  # measured on Consul 1.8.7: a leader after about 60 ms
+
+
+class Loaded(msgspec.Struct, frozen=True):
+    """The settings and the warnings. ``values`` and ``origins`` have the effective value and the source of each setting by its path."""
+
+    settings: Settings
+    warnings: tuple[str, ...]
+    values: Mapping[str, Value]
+    origins: Mapping[str, str]
+    given: frozenset[str]
+    """Paths that a source has set. The other values are defaults or derived."""
+
+
+class Review(msgspec.Struct, frozen=True):
+    """Everything that can be said about a configuration, whether an agent would start with it or not."""
+
+    loaded: Loaded | None
+    """None if there are problems."""
+    problems: tuple[str, ...]
+    warnings: tuple[str, ...]
+    no_effect: tuple[str, ...]
+    """Those of the warnings that say that a setting does nothing."""
+    values: Mapping[str, Value]
+    """The effective values by path. A setting with a problem has its default."""
+    given: frozenset[str]
+    """The paths that a file, variable or flag sets."""
+
+    def require(self) -> Loaded:
+        """Raises ``ConfigError`` if there are problems."""
+        if self.loaded is None:
+            raise ConfigError(self.problems)
+        return self.loaded
+
+
+def load(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = None, machine: Machine | None = None) -> Loaded:
+    """Returns the settings for an agent, or for a single role if ``role`` is set. ``argv`` has the arguments of the command.
+
+    Precedence, lowest first: defaults, changes by ``-dev``, files and folders in the order of the command line, variables, flags, and the
+    fragments of ``-hcl``, which override everything in Consul too. Raises ``ConfigError`` with all problems. ``machine`` provides host name
+    and addresses; the default is this machine, and tests pass another one.
+    """
+    return review(argv, environ, role=role, machine=machine).require()
+
+
+def review(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = None, machine: Machine | None = None) -> Review:
+    """Like ``load``, but returns the problems, together with the warnings."""
+    return Sources(argv, environ).review(role, machine)
+
+
+class Sources:
+    """Flags, variables and files. They are read once, because a file may be a pipe, and can be reviewed for several processes."""
+
+    def __init__(self, argv: Sequence[str], environ: Mapping[str, str]) -> None:
+        self._read = Diagnostics()
+        self._is_dev = read_sources(argv, environ, self._read)
+
+    def merged(self) -> Merged:
+        """Returns the values before any rule is applied."""
+        return merge(self._read.values, is_dev=self._is_dev)
+
+    def review(self, role: str | None, machine: Machine | None = None) -> Review:
+        assert role is None or role in ALL_ROLES, role
+        merged, diagnostics = self.merged(), Diagnostics(*map(copy, msgspec.structs.astuple(self._read)))
+        try:
+            extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=self._is_dev)
+        except ConfigError:  # a rule has reported a problem after which the others cannot judge
+            extra = {}
+        warnings, no_effect = tuple(diagnostics.warnings), tuple(diagnostics.no_effect)
+        given = frozenset(merged.given)
+        if diagnostics.problems:
+            return Review(None, (*diagnostics.problems, *diagnostics.unread), warnings, no_effect, merged.values, given)
+        settings = msgspec.convert(_nested(merged, extra), Settings)
+        return Review(Loaded(settings, warnings, merged.values, merged.origins, given), (), warnings, no_effect, merged.values, given)
+
+
+def source_files(argv: Sequence[str], environ: Mapping[str, str]) -> list[Path]:
+    """Returns the files that ``load`` would read now."""
+    ignored = Diagnostics()
+    sources = [*split_variables(environ, ignored)[0], *split_flags(argv, ignored)]
+    return [file for _, file in list_files(sources, "".join(values_of(sources, "config-format")[-1:]), ignored)]
+
+
+def read_sources(argv: Sequence[str], environ: Mapping[str, str], diagnostics: Diagnostics) -> bool:
+    """Reads all sources in order of precedence. Returns whether ``-dev`` is set."""
+    flags = split_flags(argv, diagnostics)
+    sources, variables = split_variables(environ, diagnostics)
+    sources += flags
+    is_dev = False
+    for source in sources:
+        if source.key is FLAGS["dev"]:
+            try:
+                is_dev = from_text(source.key, source.text)
+            except ValueError as error:
+                diagnostics.problem(source.name, str(error))
+    config_format = "".join(values_of(sources, "config-format")[-1:])
+    if config_format not in ("", *READERS):
+        diagnostics.problem("-config-format", f"{shown(config_format)} is not one of {', '.join(READERS)}")
+        config_format = ""
+    read_files(sources, config_format, diagnostics)
+    read_variables(variables, diagnostics)
+    read_flags(flags, diagnostics)
+    read_fragments(values_of(flags, "hcl"), diagnostics)
+    return is_dev
+
+
+def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> dict[str, Value]:
+    """Applies the rules between settings. Returns the derived values by their path in ``Settings``."""
+    settle_replica(merged, role, machine, diagnostics, is_dev=is_dev)
+    imply_server(merged, role)
+    admitted = settle_admission(merged, diagnostics, is_dev=is_dev)
+    settle_roles(merged, role, diagnostics)
+    dev_dir, dev_addr = settle_dev_node(merged, role, diagnostics, is_dev=is_dev)
+    spans_hosts = settle_shared(merged, role, diagnostics)
+    admitted = settle_node_key(merged, admitted, diagnostics, spans_hosts=spans_hosts)
+    settle_etcd(merged, diagnostics, is_admitted=admitted.founds is not None)
+    settle_kubernetes(merged, diagnostics)
+    check_external_checks(merged, diagnostics)
+    check_agentless(merged, diagnostics)
+    settle_data_dir(merged, role, diagnostics, is_dev=is_dev)
+    voters_expected = settle_server(merged, diagnostics, is_dev=is_dev, founds=admitted.founds)
+    by_gossip = settle_upstreams(merged, role, dev_dir or merged.values["data_dir"], diagnostics, is_dev=is_dev)
+    check_doors(merged, role, diagnostics, is_dev=is_dev)
+    settle_identity(merged, machine, diagnostics)
+    settle_domains(merged, diagnostics)
+    check_web_origins(merged, diagnostics)
+    check_look_ups(merged, diagnostics)
+    check_backups(merged, diagnostics)
+    settle_log_level(merged)
+    check_telemetry(merged, diagnostics)
+    settle_http_timeouts(merged)
+    settle_console(merged, diagnostics)
+    tagged = settle_addresses(merged, machine, diagnostics, spans_hosts=spans_hosts)
+    settle_replica_address(merged, machine)
+    renews_itself = RENEWS_ITSELF in admitted.extra
+    settle_tls(merged, diagnostics, renews_itself=renews_itself)
+    public_grpc = settle_public_grpc(merged, diagnostics)
+    check_grpc_protocol(merged, diagnostics)
+    settle_access(merged, diagnostics)
+    settle_credential_lifetime(merged, diagnostics)
+    warn_of_plaintext(merged, diagnostics)
+    settle_repeated_ids(merged, diagnostics)
+    multiplier = merged.values["performance.raft_multiplier"]
+    heartbeat, election = (DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S) if is_dev else (HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S)
+    return {
+        "dev": is_dev,
+        "ports.unasked": _optional_ports(merged, role),
+        "server.voters_expected": voters_expected,
+        "server.heartbeat_timeout_s": heartbeat * multiplier,
+        "server.election_timeout_s": election * multiplier,
+        "roles.catalog_by_gossip": by_gossip,
+        "roles.may_lack_local": "local" not in merged.values["roles"] and "upstreams.local" not in merged.given,
+        "roles.spans_hosts": spans_hosts,
+        "roles.dev_dir": dev_dir,
+        "roles.dev_addr": dev_addr,
+        "addresses.tagged": tagged,
+        "watches": settle_watches(merged, diagnostics),
+        **public_grpc,
+        **admitted.extra,
+        **renewed_sections(merged, renews_itself=renews_itself),
+        **settle_issuing(merged, admitted, diagnostics),
+        **settle_audit(merged, diagnostics),
+    }
+
+
+def _optional_ports(merged: Merged, role: str | None) -> tuple[str, ...]:
+    """Returns the default ports without which the process starts. A standalone service needs its port, unless it was given another."""
+    names: tuple[str, ...] = ("dns", "http", "grpc")
+    if merged.values["servers"] or (role in ("dns", "gateway") and not _has_other_listener(merged, role)):
+        names = ("grpc",)
+    return tuple(name for name in names if f"ports.{name}" not in merged.given)
+
+
+def _has_other_listener(merged: Merged, role: str) -> bool:
+    """Whether the configuration requests a listener for clients besides the default DNS or HTTP port."""
+    names = ("dns", "dns_tls") if role == "dns" else ("http", "https", "grpc", "grpc_tls")
+    has_port = any(f"ports.{name}" in merged.given and merged.values[f"ports.{name}"] > 0 for name in names)
+    return has_port or any(each.startswith("unix:") for name in names for each in merged.values.get(f"addresses.{name}", ()))
+
+
+def _nested(merged: Merged, extra: Mapping[str, Value]) -> dict[str, Any]:
+    """Returns all values as nested tables for ``Settings``. Joins the lists of two keys with one path (``service`` and ``services``)."""
+    by_field: dict[str, Value] = dict(extra)
+    for path, key in SETTINGS.items():
+        if key.field:
+            value = merged.values[path]
+            by_field[key.field] = by_field[key.field] + value if key.field in by_field else value
+    nested: dict[str, Any] = {}
+    for field, value in by_field.items():
+        *groups, name = field.split(".")
+        table = nested
+        for group in groups:
+            table = table.setdefault(group, {})
+        table[name] = value
+    return nested

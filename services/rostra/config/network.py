@@ -1,0 +1,293 @@
+"""Rules for addresses and ports: expands templates, derives defaults and advertised addresses, reports conflicts between doors."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from ipaddress import ip_address, ip_network
+
+from msgspec.structs import replace
+
+from rostra.common.model.addresses import reachable_ip, same_host
+from rostra.common.model.identity import Identity
+from rostra.common.net.listening import ALL_IPV4, ALL_IPV6, UNIX, Ownership, has_ipv6, implies_ipv6
+from rostra.config.addresses.machine import InterfaceAddress, Machine, is_routable, is_unspecified
+from rostra.config.addresses.templates import fill_in
+from rostra.config.key import Key, Kind, Value
+from rostra.config.keys import SETTINGS
+from rostra.config.merged import Merged
+from rostra.config.raw_values import Diagnostics
+from rostra.config.roles import SERVER_ROLES
+from rostra.config.settings import Settings
+from rostra.config.values import from_text, is_template
+
+_TCP_DOORS = (
+    ("dns", "dns", "addresses.dns"),
+    ("dns_tls", "dns", "addresses.dns"),
+    ("http", "gateway", "addresses.http"),
+    ("https", "gateway", "addresses.https"),
+    ("grpc", "gateway", "addresses.grpc"),
+    ("server", "consensus", "bind_addr"),
+    ("serf_lan", "gossip", "serf_lan"),
+    ("serf_wan", "gossip", "serf_wan"),
+)
+"""Port, the role that listens on it, and the path of its addresses."""
+_TAGGED = {
+    "lan_ipv4": "advertise_addr_ipv4",
+    "lan_ipv6": "advertise_addr_ipv6",
+    "wan_ipv4": "advertise_addr_wan_ipv4",
+    "wan_ipv6": "advertise_addr_wan_ipv6",
+}
+_CONFIRM = "confirm or change it with -advertise or -bind"
+_LISTED_MAX = 10
+"""The most addresses that a message lists."""
+_FIRST_ADDRESSES = 256
+"""Version 0.10 read only so many IPv4 addresses. A node that missed the others must keep its working address."""
+
+
+def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:
+    """Applies all rules for addresses, in the order in which they depend on each other. Returns ``Addresses.tagged``."""
+    _fill_templates(merged, machine, diagnostics)
+    values = merged.values
+    needs_bind = "consensus" in values["roles"] or ("gossip" in values["roles"] and not values["serf_lan"])
+    if needs_bind and not values["bind_addr"]:
+        diagnostics.problem(merged.origin("bind_addr"), "bind_addr cannot be empty")
+        diagnostics.bad_paths.add("bind_addr")
+        values["bind_addr"] = SETTINGS["bind_addr"].default
+    for path in ("serf_lan", "serf_wan"):
+        if not values[path]:
+            merged.derive(path, values["bind_addr"], merged.origins["bind_addr"])
+    if not values["client_addr"]:
+        merged.derive("client_addr", SETTINGS["client_addr"].default, "default")
+    for path in ("addresses.dns", "addresses.http", "addresses.https", "addresses.grpc"):
+        if not values[path]:
+            merged.derive(path, values["client_addr"], merged.origins["client_addr"])
+    tagged = _tagged(merged, diagnostics)
+    if "gossip" in values["roles"]:
+        _settle_advertised(merged, machine, diagnostics)
+        _warn_of_other_version(merged, machine, diagnostics)
+    elif spans_hosts and not SERVER_ROLES.isdisjoint(values["roles"]):
+        _settle_advertised(merged, machine, diagnostics)
+    _settle_writers(merged)
+    check_ports(merged, diagnostics)
+    _check_sockets(merged, diagnostics)
+    return tagged
+
+
+def announced_host(settings: Settings, identity: Identity) -> str:
+    """The address at which other nodes reach the ports of this process: its ``-advertise``, else the address of its node. Other
+    services detect an address only with ``Roles.spans_hosts``, because their ports may be forwarded from gossip's host."""
+    own = reachable_ip(settings.addresses.advertise)
+    return own if own and not same_host(own, identity.address) else identity.address
+
+
+def host_for_agents(bind: str, settings: Settings, identity: Identity) -> str:
+    """The address that a port for other agents listens on. ``0.0.0.0`` becomes ``::``, which is both IP versions for these ports, only if
+    the node advertises an IPv6 address. ``identity`` may come from gossip in another process."""
+    own = settings.addresses
+    advertised = (identity.address, identity.wan_address, own.advertise, own.advertise_wan, *own.tagged.values())
+    return ALL_IPV6 if bind == ALL_IPV4 and any(":" in address for address in advertised) and has_ipv6() else bind
+
+
+def _fill_templates(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    for path, key in SETTINGS.items():
+        if key.kind not in (Kind.ADDRESS, Kind.ADDRESSES, Kind.HOSTS):
+            continue
+        value, origin = merged.values[path], merged.origin(path)
+        if key.kind is Kind.ADDRESS:
+            if is_template(value):
+                merged.derive(path, _filled(key, value, origin, machine, diagnostics), merged.origins[path])
+        elif any(map(is_template, value)):
+            parts = [_filled(key, item, origin, machine, diagnostics) if is_template(item) else (item,) for item in value]
+            merged.derive(path, tuple(dict.fromkeys(one for part in parts for one in part)), merged.origins[path])
+
+
+def _filled(key: Key, template: str, origin: str, machine: Machine, diagnostics: Diagnostics) -> Value:
+    """Returns the value of a template. As in Consul, a template without a matching address counts as not set, with a warning; for
+    ``bind_addr`` it is a problem."""
+    try:
+        text, empty = fill_in(template, machine)
+        if key.kind is Kind.ADDRESS and (kept := _among_first_addresses(template, machine)) and kept != text:
+            diagnostics.warn(origin, f"{key.path}: {kept} is used, although the template also matches {text}: select one by its network")
+            text = kept
+        if not text and key.path == "bind_addr":
+            raise ValueError(f"{template.strip()}: this machine has no such address")
+        for action in empty:
+            diagnostics.warn(origin, f"{key.path}: {action}: this machine has no such address")
+        if key.kind is not Kind.HOSTS:
+            return from_text(key, text)
+        return tuple(host for part in text.split() for host in from_text(key, part))
+    except ValueError as error:
+        diagnostics.problem(origin, f"{key.path}: {error}")
+        diagnostics.bad_paths.add(key.path)
+        return key.default
+
+
+def _first_addresses(machine: Machine) -> Machine:
+    """Returns the machine without the IPv4 addresses after the ``_FIRST_ADDRESSES``."""
+    ipv6 = (one for one in machine.addresses[_FIRST_ADDRESSES:] if ":" in one.address)
+    return replace(machine, addresses=(*machine.addresses[:_FIRST_ADDRESSES], *ipv6))
+
+
+def _among_first_addresses(template: str, machine: Machine) -> str:
+    """Returns what the template selects from the ``_first_addresses`` if other nodes could reach that, or else an empty string."""
+    first = _first_addresses(machine)
+    with suppress(ValueError):
+        text = fill_in(template, first).text
+        if any(one.address == text and one.is_up and not one.is_on_loopback for one in first.addresses) and is_routable(text):
+            return text
+    return ""
+
+
+def _tagged(merged: Merged, diagnostics: Diagnostics) -> dict[str, str]:
+    """The addresses that are given for one IP version. That of the LAN counts for the WAN too, unless the WAN has one of that version."""
+    values = merged.values
+    tagged = {}
+    for tag, path in _TAGGED.items():
+        if not (address := values[path]):
+            continue
+        if (":" in address) != path.endswith("ipv6"):
+            diagnostics.problem(merged.origin(path), f"{path}: {address} is an address of the other IP version")
+        elif not is_unspecified(address):
+            tagged[tag] = address
+    wan = values["advertise_addr_wan"]
+    for version in ("ipv4", "ipv6"):
+        if f"lan_{version}" in tagged and not (wan and (":" in wan) == (version == "ipv6")):
+            tagged.setdefault(f"wan_{version}", tagged[f"lan_{version}"])
+    return tagged
+
+
+def _warn_of_other_version(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    """Warns if gossip cannot listen on the IP version of its advertised address. That is no problem, because a gateway may translate."""
+    values = merged.values
+    has_wan = values["server"] and values["ports.serf_wan"] > 0 and values["advertise_addr_wan"] != values["advertise_addr"]
+    for path, listens in (("advertise_addr", "serf_lan"), *([("advertise_addr_wan", "serf_wan")] if has_wan else [])):
+        address, bind = values[path], values[listens]
+        if not address or is_unspecified(address):
+            continue
+        if not is_unspecified(bind) and (":" in bind) != (":" in address):
+            reason = f"gossip listens only on {bind}; set bind_addr to 0.0.0.0 for both IP versions"
+        elif ":" in address and is_unspecified(bind) and not any(":" in one.address for one in machine.addresses):
+            reason = "this machine has no IPv6 address"
+        else:
+            continue
+        diagnostics.warn(merged.origin(path), f"{path}: other nodes cannot reach this one at {address}: {reason}")
+
+
+def _settle_writers(merged: Merged) -> None:
+    """With ``0.0.0.0``, a program that connects to ``localhost`` may come from ``::1``. It may write if ``127.0.0.1`` may."""
+    path, values = "http_config.allow_write_http_from", merged.values
+    ipv4, ipv6 = (any(ip_address(own) in ip_network(network) for network in values[path]) for own in ("127.0.0.1", "::1"))
+    if ipv4 and not ipv6 and any(implies_ipv6(values[f"addresses.{door}"]) for door in ("http", "https", "grpc")):
+        merged.derive(path, (*values[path], "::1/128"), merged.origins[path])
+
+
+def _settle_advertised(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    values, bind = merged.values, merged.values["bind_addr"]
+    families = ("ipv6", "ipv4") if ":" in bind else ("ipv4", "ipv6")
+    by_family = [f"advertise_addr_{family}" for family in families]
+    wan_by_family = [f"advertise_addr_wan_{family}" for family in families]
+    source = next((path for path in ("advertise_addr", *by_family) if values[path]), "")
+    if source:
+        merged.derive("advertise_addr", values[source], merged.origins[source])
+    elif not is_unspecified(bind):
+        merged.derive("advertise_addr", bind, merged.origins["bind_addr"])
+    elif not {"bind_addr", "advertise_addr", *by_family} & diagnostics.bad_paths and not diagnostics.is_partial:
+        _choose_private(merged, machine, diagnostics)
+    if not values["advertise_addr_wan"]:
+        source = next((path for path in wan_by_family if values[path]), "advertise_addr")
+        merged.derive("advertise_addr_wan", values[source], merged.origins[source])
+    for path in ("advertise_addr", "advertise_addr_wan"):
+        if values[path] and is_unspecified(values[path]):
+            diagnostics.problem(merged.origin(path), f"{path}: {values[path]} is not an address that other nodes can reach")
+    if (address := values["advertise_addr"]) and ip_address(address).is_link_local:
+        origin = merged.origin(source or "bind_addr")
+        diagnostics.warn(origin, f"the link-local address {address} is advertised: other nodes may not reach it")
+
+
+def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    """Advertises the only private address, or else with the bind address ``::`` the only IPv6 address. If there are several or none, the
+    operator must choose."""
+    private, kind = _private_candidates(machine, diagnostics), "private"
+    of_ipv6 = machine.ipv6() if ":" in merged.values["bind_addr"] else ()
+    if of_ipv6 and len(private) != 1:
+        private, kind = of_ipv6, "IPv6"
+    elif of_ipv6 and private != of_ipv6:
+        diagnostics.warn(merged.origin("bind_addr"), f"the private address {private[0].address} is advertised: set advertise_addr for "
+                         f"another, such as {of_ipv6[0].address}")  # fmt: skip
+    if kind == "private":
+        private = _avoid_loopback(private, diagnostics)
+    if len(private) == 1:
+        merged.derive("advertise_addr", private[0].address, f"{kind} address of {private[0].interface}")
+        return
+    if private:
+        listed = ", ".join(f"{one.address} ({one.interface})" for one in private[:_LISTED_MAX])
+        if len(private) > _LISTED_MAX:
+            listed += f" and {len(private) - _LISTED_MAX} more"
+        diagnostics.problem("-advertise", f"this machine has several {kind} addresses, {listed}: choose one with -advertise or -bind")
+    else:
+        diagnostics.problem("-advertise", "this machine has no private address: set the address to advertise with -advertise or -bind")
+
+
+def _private_candidates(machine: Machine, diagnostics: Diagnostics) -> tuple[InterfaceAddress, ...]:
+    """Returns the private addresses, or with a warning the only one among the ``_FIRST_ADDRESSES``."""
+    private = machine.private()
+    first = _first_addresses(machine).private()
+    if len(first) == 1 and first != private:
+        diagnostics.warn("-advertise", f"{first[0].address} is advertised, the first of several private addresses: {_CONFIRM}")
+        return first
+    return private
+
+
+def _avoid_loopback(private: tuple[InterfaceAddress, ...], diagnostics: Diagnostics) -> tuple[InterfaceAddress, ...]:
+    """Drops the addresses of loopback interfaces, unless there is no other. Many machines may share such an address, as on WSL 2."""
+    if len(private) == 1 and private[0].is_on_loopback:
+        diagnostics.warn("-advertise", f"{private[0].address} is advertised, although it is on a loopback interface: {_CONFIRM}")
+    others = tuple(one for one in private if not one.is_on_loopback)
+    if len(others) == 1 and others != private:
+        diagnostics.warn("-advertise", f"{others[0].address} is advertised, and not {private[-1].address} on loopback: {_CONFIRM}")
+    return others or private
+
+
+def _check_sockets(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Reports two doors on the same unix socket, and an unknown owner of the sockets."""
+    doors = [(f"addresses.{name}", one) for name in ("dns", "http", "https", "grpc") if f"addresses.{name}" in merged.given
+             for one in merged.values[f"addresses.{name}"] if one.startswith(UNIX)]  # fmt: skip
+    owners: dict[str, str] = {}
+    for path, socket in doors:
+        if owners.setdefault(socket, path) != path:
+            diagnostics.problem(merged.origin(path), f"{owners[socket]} and {path} are both at {socket}")
+    if doors:
+        try:
+            Ownership.of(*(merged.values[f"unix_sockets.{name}"] for name in ("user", "group", "mode")))
+        except ValueError as error:
+            diagnostics.problem(merged.origin(f"unix_sockets.{str(error).partition(':')[0]}"), f"unix_sockets.{error}")
+
+
+def check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Reports two TCP doors of this process with the same address and port."""
+    doors = [(f"ports.{name}", merged.values[f"ports.{name}"], _listed(merged.values[path])) for name, role, path in _TCP_DOORS
+             if role in merged.values["roles"]]  # fmt: skip
+    for position, (path, port, addresses) in enumerate(doors):
+        for other_path, other_port, other_addresses in doors[:position]:
+            if port == other_port and port > 0 and (shared := _shared(addresses, other_addresses)):
+                culprit = path if path in merged.given or other_path not in merged.given else other_path
+                diagnostics.problem(merged.origin(culprit), f"{other_path} and {path} are both {port} on {shared}")
+
+
+def _listed(value: str | tuple[str, ...]) -> tuple[str, ...]:
+    return (value,) if isinstance(value, str) else value
+
+
+def _shared(addresses: tuple[str, ...], others: tuple[str, ...]) -> str:
+    """Returns an IP address on which both listen, or an empty string. An unspecified address includes all others."""
+    return next((address for address in _overlaps(addresses, others) if not address.startswith(UNIX)), "")
+
+
+def _overlaps(addresses: tuple[str, ...], others: tuple[str, ...]) -> Iterator[str]:
+    for one in addresses:
+        for other in others:
+            if one == other or is_unspecified(other):
+                yield one
+            elif is_unspecified(one):
+                yield other

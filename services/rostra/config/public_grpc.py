@@ -1,0 +1,119 @@
+"""Rules for a gRPC port that the configuration does not mention: it is no more open than the HTTP API (docs/design/configuration.md).
+
+Consul opens that port only on request. So a file that was written for Consul restricts HTTP, and has no reason to name gRPC.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from ipaddress import ip_address
+from typing import Final
+
+from rostra.common.net.listening import ALL_IPV4, ALL_IPV6, UNIX, implies_ipv6
+from rostra.config.addresses.machine import is_unspecified
+from rostra.config.key import Value
+from rostra.config.merged import Merged
+from rostra.config.raw_values import Diagnostics
+
+ORIGIN: Final = "follows the HTTP API"
+REQUEST_RULES: Final = ("http_config.allow_write_http_from", "http_config.block_endpoints")
+
+
+def settle_public_grpc(merged: Merged, diagnostics: Diagnostics) -> dict[str, Value]:
+    """Narrows the addresses and TLS of the port, or closes it. Returns the values of ``Settings.public_grpc``. Must run after
+    ``settle_tls``."""
+    follows = "gateway" in merged.values["roles"] and not _is_mentioned(merged)
+    effects, refuses_ipv4 = _follow(merged) if follows and not diagnostics.problems else ([], False)
+    note = ""
+    if effects:
+        port = merged.values["ports.grpc"]
+        advice = f"set ports.grpc = {port} to configure it separately" if port > 0 else "set ports.grpc to open it"
+        note = f"no setting mentions the gRPC port, so it is no more open than the HTTP API: it {', and '.join(effects)}; {advice}"
+        diagnostics.warn("ports.grpc", note)
+    return {"public_grpc.follows_http": follows, "public_grpc.refuses_ipv4": refuses_ipv4, "public_grpc.note": note}
+
+
+def _is_mentioned(merged: Merged) -> bool:
+    """Without a certificate, the other keys of ``tls.grpc`` have no effect. Neither have the keys of Consul's port ``grpc_tls``."""
+    if not merged.given.isdisjoint(("ports.grpc", "addresses.grpc", "tls.grpc.cert_file")):
+        return True
+    return bool(merged.values["tls.grpc.cert_file"]) and any(path.startswith("tls.grpc.") for path in merged.given)
+
+
+def _follow(merged: Merged) -> tuple[list[str], bool]:
+    """Returns what the port does differently, and whether it must refuse IPv4."""
+    values = merged.values
+    plain, secure = _listeners(merged, "http"), _listeners(merged, "https")
+    if not plain and not secure:
+        return _close(merged, "neither HTTP nor HTTPS listens on a TCP port")
+    needs_tls_1_3 = values["tls.https.tls_min_version"] == "tlsv1_3"
+    if not plain and needs_tls_1_3:
+        return _close(merged, "HTTPS demands TLS 1.3")
+    has_other_suites = values["tls.https.tls_cipher_suites"] not in ("", values["tls.grpc.tls_cipher_suites"])
+    if not plain and has_other_suites:
+        return _close(merged, "HTTPS has cipher suites of its own")
+    effects = []
+    if not plain and not _is_as_strict_as_https(merged):
+        _take_tls_of_https(merged)
+        effects.append(f"uses the TLS of HTTPS{' with client certificates' if values['tls.grpc.verify_incoming'] else ''}")
+    permitted = (*plain, *(secure if _is_as_strict_as_https(merged) and not needs_tls_1_3 and not has_other_suites else ()))
+    addresses = _narrowed(values["addresses.grpc"], permitted)
+    if not addresses:
+        return _close(merged, "the HTTP API listens on none of the addresses of client_addr")
+    if implies_ipv6(addresses) and ALL_IPV6 not in permitted:
+        addresses += tuple(dict.fromkeys(address for address in permitted if ":" in address))  # only these, not all of IPv6
+    if set(addresses) != set(values["addresses.grpc"]):
+        merged.derive("addresses.grpc", addresses, ORIGIN)
+        effects.append(f"listens only on {' '.join(addresses)}")
+    refuses_ipv4 = ALL_IPV6 in addresses and ALL_IPV4 not in permitted
+    if refuses_ipv4:
+        effects.append("refuses calls of other machines over IPv4")
+    effects += [f"obeys {path}" for path in REQUEST_RULES if values[path]]
+    return effects, refuses_ipv4
+
+
+def _close(merged: Merged, reason: str) -> tuple[list[str], bool]:
+    merged.derive("ports.grpc", -1, ORIGIN)
+    return [f"stays closed, because {reason}"], False
+
+
+def _listeners(merged: Merged, name: str) -> tuple[str, ...]:
+    """The IP addresses of HTTP or HTTPS. A unix socket permits no port: every user of the machine can connect to a port."""
+    addresses = merged.values[f"addresses.{name}"] if merged.values[f"ports.{name}"] > 0 else ()
+    return tuple(str(ip_address(address)) for address in addresses if not address.startswith(UNIX))
+
+
+def _is_as_strict_as_https(merged: Merged) -> bool:
+    """Whether the port has TLS, and admits no client that HTTPS refuses."""
+    values = merged.values
+    if not values["tls.grpc.cert_file"]:
+        return False
+    same = all(values[f"tls.grpc.{name}"] == values[f"tls.https.{name}"] for name in ("verify_incoming", "ca_file", "ca_path"))
+    return same or not values["tls.https.verify_incoming"]
+
+
+def _take_tls_of_https(merged: Merged) -> None:
+    """A certificate from ``tls.defaults`` stays, because the programs that use the port trust it."""
+    own = () if merged.values["tls.grpc.cert_file"] else ("cert_file", "key_file", "tls_min_version")
+    for name in (*own, "verify_incoming", "ca_file", "ca_path"):
+        merged.derive(f"tls.grpc.{name}", merged.values[f"tls.https.{name}"], ORIGIN)
+
+
+def _narrowed(client: Sequence[str], permitted: Sequence[str]) -> tuple[str, ...]:
+    """The addresses of ``client`` on which the HTTP API listens too; if there are none, loopback addresses. The port never moves to
+    another address of a network: a firewall may protect only the ports that the operator knows."""
+    client = [str(ip_address(address)) for address in client]
+    offered = (*client, ALL_IPV4) if ALL_IPV6 in client else client  # unlike HTTP, gRPC takes "::" for both IP versions
+    common = [one for one in (*offered, *permitted) if _covers(offered, one) and _covers(permitted, one)]
+    if ALL_IPV6 in common and ALL_IPV4 not in client:
+        common = [one for one in common if ":" in one]
+    common = [one for one in common if one in client or not _covers([other for other in common if other != one], one)]
+    return tuple(dict.fromkeys(common or _loopback(permitted) or _loopback(client)))
+
+
+def _covers(listeners: Sequence[str], address: str) -> bool:
+    return any(one == address or (is_unspecified(one) and (":" in one) == (":" in address)) for one in listeners)
+
+
+def _loopback(addresses: Sequence[str]) -> list[str]:
+    return [address for address in addresses if ip_address(address).is_loopback]

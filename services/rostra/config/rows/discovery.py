@@ -1,0 +1,116 @@
+"""Rows for services and checks in files, DNS, and queries."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, get_args
+
+from msgspec import Struct
+
+from rostra.common.dns_config import DnsConfig
+from rostra.config.key import Key, Kind, Support
+
+WORKS, HARMLESS, REFUSED = Support.WORKS, Support.HARMLESS, Support.REFUSED
+STRING, BOOL, INT, DURATION, STRINGS = Kind.STRING, Kind.BOOL, Kind.INT, Kind.DURATION, Kind.STRINGS
+
+OWN_CACHE = "responses always come from the agent's local view, which the servers keep up to date"
+STREAMS = "watches always stream"
+
+KIND_OF_TYPE: dict[object, Kind] = {str: STRING, bool: BOOL, int: INT, float: DURATION, dict[str, float]: Kind.DURATIONS}
+
+
+def _dns_rows(defaults: object, prefix: str = "") -> Iterator[Key]:
+    """Yields a row for each field of ``DnsConfig``, or of one of its groups."""
+    for name, annotation in type(defaults).__annotations__.items():
+        if isinstance(default := getattr(defaults, name), Struct):
+            yield from _dns_rows(default, f"{name}.")
+            continue
+        value_type, given = get_args(annotation)
+        options: dict[str, Any] = {"path": f"dns_config.{prefix}{name.removesuffix('_s')}", **dict(given)}
+        options["kind"] = KIND_OF_TYPE.get(value_type) or Kind(options["kind"])
+        yield Key(WORKS, default=default, field=f"dns.{prefix}{name}", **options)
+
+
+DISCOVERY = (
+    Key(WORKS, "service", Kind.DEFINITIONS, (), "A service of this node.", field="discovery.services", reloadable=True),
+    Key(WORKS, "services", Kind.DEFINITIONS, (), "Services of this node.", field="discovery.services", reloadable=True),
+    Key(WORKS, "check", Kind.DEFINITIONS, (), "A check of this node.", field="discovery.checks", reloadable=True),
+    Key(WORKS, "checks", Kind.DEFINITIONS, (), "Checks of this node.", field="discovery.checks", reloadable=True),
+    Key(WORKS, "enable_script_checks", BOOL, False, "Run script checks from all sources, including the API.",
+        flags=("enable-script-checks",), field="discovery.enable_script_checks"),
+    Key(WORKS, "enable_local_script_checks", BOOL, False, "Run script checks from configuration files only.",
+        flags=("enable-local-script-checks",), field="discovery.enable_local_script_checks"),
+    Key(WORKS, "check_update_interval", DURATION, 300.0, "Sync delay when only a check's output has changed.",
+        field="discovery.check_update_interval_s", zero=0.0),
+    Key(WORKS, "check_output_max_size", INT, 4096, "Maximum stored check output, in bytes; at most 65536.",
+        flags=("check_output_max_size",), field="discovery.check_output_max_size", minimum=1),
+    Key(WORKS, "discard_check_output", BOOL, False, "Do not store the output of checks.", field="discovery.discard_check_output",
+        reloadable=True),
+    Key(WORKS, "containers.enabled", BOOL, False, "Register this machine's containers by their labels; DOCKER_HOST names the engine.",
+        flags=("containers",), field="containers.enabled"),
+    Key(WORKS, "containers.all", BOOL, False, "Also register containers without labels, if they publish a port.", field="containers.all"),
+    Key(WORKS, "containers.network", STRING, "", "Register a container's address in this network, and its container ports.",
+        field="containers.network"),
+    Key(WORKS, "containers.meta_variables", STRINGS, (),
+        "Container environment variables that become metadata, such as REGION for SERVICE_REGION.", field="containers.meta_variables"),
+    Key(WORKS, "containers.token", Kind.SECRET, "",
+        "ACL token that registers containers. Defaults to the token for services in configuration files.", field="containers.token",
+        secret=True),
+    Key(WORKS, "discovery_max_stale", DURATION, 0.0,
+        "Catalog and health reads without a consistency mode are stale reads, until the data is older than this; 0 disables "
+        "this.", field="queries.discovery_max_stale_s", minimum=0),
+    Key(WORKS, "watches", Kind.LIST, (), "Programs to run, or URLs to call, when a key, a service, a check or a node changes.",
+        reloadable=True),
+)  # fmt: skip
+
+DNS = (
+    *_dns_rows(DnsConfig()),
+    Key(HARMLESS, "dns_config.use_cache", BOOL, False, "Serve responses from a cache.", note=OWN_CACHE),
+    Key(HARMLESS, "dns_config.cache_max_age", DURATION, 0.0, "Maximum age of a cached response.", note=OWN_CACHE),
+    Key(HARMLESS, "dns_config.prefer_namespace", BOOL, False, "A bare middle label is a namespace.",
+        note="an enterprise feature of Consul"),
+)  # fmt: skip
+
+KUBERNETES = (
+    Key(WORKS, "kubernetes.enabled", BOOL, False, "Register this machine's endpoints of the Services with the label rostra-sync=true.",
+        flags=("kubernetes",), field="kubernetes.enabled"),
+    Key(WORKS, "kubernetes.node", STRING, "", "Name of this machine in Kubernetes; by default the node name.", field="kubernetes.node"),
+    Key(WORKS, "kubernetes.token", Kind.SECRET, "", "ACL token that registers the endpoints; by default the one for services of "
+        "configuration files.", field="kubernetes.token", secret=True),
+    Key(WORKS, "kubernetes.kubeconfig", STRING, "",
+        "Path to the kubeconfig file; by default ~/.kube/config, or the pod's service account if that file is missing.",
+        field="kubernetes.kubeconfig"),
+    Key(WORKS, "kubernetes.stateful_set", STRING, "", "NAMESPACE/NAME of this server's StatefulSet. On SIGTERM, the server leaves the "
+        "cluster if the replicas no longer include its pod. The node must have the pod's name.", field="kubernetes.stateful_set"),
+)  # fmt: skip
+
+EXTERNAL_CHECKS = (
+    Key(WORKS, "external_checks.enabled", BOOL, False, "Run a share of the checks of nodes that have no agent.",
+        field="external_checks.enabled"),
+    Key(WORKS, "external_checks.allow", Kind.NETWORKS, (), "Networks that these checks may connect to; required. Loopback and link-local "
+        "addresses need an entry inside their own range.", field="external_checks.allow"),
+    Key(WORKS, "external_checks.group", STRING, "", "Check only the nodes whose metadata external-group has this value; by default those "
+        "without it.", field="external_checks.group"),
+    Key(WORKS, "external_checks.token", Kind.SECRET, "", "ACL token that reads the nodes and writes the results; by default the one for "
+        "services of configuration files.", field="external_checks.token", secret=True),
+)  # fmt: skip
+
+AGENTLESS = (
+    Key(WORKS, "agentless.client_address", STRING, "", "Where a gateway replica finds a client's address: peer, or a header such as "
+        "X-Forwarded-For. Each address gets its own virtual node; by default all clients share one.", field="agentless.client_address"),
+    Key(WORKS, "agentless.max_instances", INT, 10_000, "On servers: maximum service instances registered through gateway replicas; 0 "
+        "disables such registrations.", field="agentless.max_instances", minimum=0),
+    Key(WORKS, "agentless.max_nodes", INT, 10_000, "On servers: maximum virtual nodes; 0 disables them.", field="agentless.max_nodes",
+        minimum=0),
+)  # fmt: skip
+
+QUERIES = (
+    Key(WORKS, "default_query_time", DURATION, 300.0, "Default wait time for blocking queries.",
+        flags=("default-query-time",), field="queries.default_query_time_s", minimum=0.001),
+    Key(WORKS, "max_query_time", DURATION, 600.0, "Maximum wait time for blocking queries.", flags=("max-query-time",),
+        field="queries.max_query_time_s", minimum=0.001),
+    Key(HARMLESS, "use_streaming_backend", BOOL, True, "Blocking queries stream.", note=STREAMS),
+    Key(HARMLESS, "rpc.enable_streaming", BOOL, True, "Servers stream.", note=STREAMS),
+    Key(HARMLESS, "cache.entry_fetch_rate", Kind.FLOAT, None, "Maximum fetches per second for one cache entry.", note=OWN_CACHE),
+    Key(HARMLESS, "cache.entry_fetch_max_burst", INT, 2, "Maximum burst of fetches for one cache entry.", note=OWN_CACHE),
+)  # fmt: skip

@@ -1,0 +1,160 @@
+"""Rows for limits, HTTP and the web console, and for the mesh, which this version does not have."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from rostra.config.key import Key, Kind, Support, Value
+
+WORKS, HARMLESS, REFUSED = Support.WORKS, Support.HARMLESS, Support.REFUSED
+STRING, BOOL, INT, DURATION, STRINGS = Kind.STRING, Kind.BOOL, Kind.INT, Kind.DURATION, Kind.STRINGS
+
+ONE_CONSOLE = "the agent serves its own console"
+NO_METRICS = "the console shows no metrics of services"
+NO_MESH = "there is no mesh"
+NO_PHONE = "rostra makes no update checks"
+NO_ADDRESS_LIMIT = "gRPC cannot count connections by address; use the firewall rule in docs/reference/security.md"
+DAY_S = 24 * 3600.0
+
+
+def _has_intentions(entries: Value) -> bool:
+    return any(str(item).lower() == "service-intentions" for entry in entries if isinstance(entry, dict) for item in entry.values())
+
+
+LIMITS = (
+    Key(WORKS, "limits.http_max_conns_per_client", INT, 200,
+        "Maximum HTTP connections per client address, excluding watches; 0 for no limit.", field="limits.http_max_conns_per_client", zero=0,
+        reloadable=True),
+    Key(WORKS, "limits.http_max_watch_conns_per_client", INT, 10_000,
+        "Maximum connections per client address that have sent a blocking query; 0 counts them in http_max_conns_per_client.",
+        field="limits.http_max_watch_conns_per_client", minimum=0, reloadable=True),
+    Key(WORKS, "limits.https_handshake_timeout", DURATION, 5.0, "TLS handshake timeout for HTTPS.",
+        field="limits.https_handshake_timeout_s", minimum=0.1, zero=5.0),
+    Key(WORKS, "limits.rpc_handshake_timeout", DURATION, 5.0, "Timeout for the TLS and HTTP/2 handshakes on all gRPC ports.",
+        field="limits.rpc_handshake_timeout_s", minimum=0.1, zero=5.0),
+    Key(HARMLESS, "limits.rpc_client_timeout", DURATION, 60.0, "Timeout for a read from a server.", note="each call has its own deadline"),
+    Key(WORKS, "limits.rpc_rate", Kind.FLOAT, -1.0,
+        "Rate limit, per second, for client requests that this agent sends to the servers; -1 for no limit.", field="limits.rpc_rate",
+        reloadable=True),
+    Key(WORKS, "limits.rpc_max_burst", INT, 1000, "Burst size for rpc_rate.", field="limits.rpc_max_burst", zero=1000,
+        reloadable=True),
+    Key(HARMLESS, "limits.rpc_max_conns_per_client", INT, 100, "Maximum connections from one client to a server.",
+        note=NO_ADDRESS_LIMIT, obsolete=True),
+    Key(HARMLESS, "limits.grpc_max_conns_per_client", INT, 100, "Maximum connections from one client to the gRPC port.",
+        note=NO_ADDRESS_LIMIT, obsolete=True),
+    Key(WORKS, "limits.http_max_request_body_size", INT, 1 << 20, "Consul's name for http_config.max_body_bytes.", minimum=1024,
+        maximum=1 << 26, zero=1 << 20, reloadable=True),
+    Key(WORKS, "limits.kv_max_value_size", INT, 512 * 1024, "Maximum KV value size in bytes, at most 8 MiB. Raise it on the servers too.",
+        field="limits.kv_max_value_size", zero=512 * 1024, maximum=8 << 20, reloadable=True),
+    Key(WORKS, "limits.txn_max_req_len", INT, 512 * 1024, "Maximum transaction body size in bytes, at most 8 MiB.",
+        field="limits.txn_max_req_len", zero=512 * 1024, maximum=8 << 20, reloadable=True),
+    Key(WORKS, "limits.max_incoming_links", INT, 64, "On servers: maximum number of links through which other clusters read this one, "
+        "including unused invitations.", field="limits.max_incoming_links", minimum=0),
+    Key(WORKS, "limits.max_outgoing_links", INT, 16, "On servers: maximum number of links through which this cluster reads others.",
+        field="limits.max_outgoing_links", minimum=0),
+    Key(WORKS, "limits.max_link_calls", INT, 4096, "On servers: maximum open calls of each cluster that reads this one through a link.",
+        field="limits.max_link_calls", minimum=1),
+    Key(WORKS, "limits.max_view_bytes", INT, 256 << 20,
+        "Memory limit for cached views of watched keys and sessions; the same limit applies separately to catalog views. A key watch "
+            "that exceeds it returns 429.",
+        field="limits.max_view_bytes", minimum=1 << 20),
+    Key(WORKS, "limits.request_limits.mode", STRING, "disabled", "What a server does when read_rate or write_rate is exceeded.",
+        choices=("disabled", "permissive", "enforcing"), field="limits.request_mode", reloadable=True),
+    Key(WORKS, "limits.request_limits.read_rate", Kind.FLOAT, -1.0, "Maximum reads per second on this server; -1 for no limit.",
+        field="limits.read_rate", reloadable=True),
+    Key(WORKS, "limits.request_limits.write_rate", Kind.FLOAT, -1.0, "Maximum writes per second on this server; -1 for no limit.",
+        field="limits.write_rate", reloadable=True),
+)  # fmt: skip
+
+HTTP = (
+    Key(WORKS, "http_config.block_endpoints", STRINGS, (),
+        "Path prefixes that return 403. A prefix under `/v1/kv/` also covers the history of its keys.", field="http.block_endpoints"),
+    Key(WORKS, "http_config.response_headers", Kind.MAP, {}, "Headers to add to every response.", field="http.response_headers"),
+    Key(WORKS, "http_config.allow_write_http_from", Kind.NETWORKS, (), "Networks that may write; repeatable.",
+        flags=("allow-write-http-from",), field="http.allow_write_http_from"),
+    Key(WORKS, "http_config.web_origins", STRINGS, (), "Origins of web pages that may read and write, such as https://ops.example.",
+        field="http.web_origins", why="Consul accepts requests from every web page", reloadable=True),
+    Key(WORKS, "http_config.unknown_check_is_404", BOOL, False,
+        "Return 404 instead of 500 for a heartbeat to an unknown check, as Consul does since 1.11.", field="http.unknown_check_is_404"),
+    Key(HARMLESS, "http_config.use_cache", BOOL, True, "Serve ?cached requests from a cache.",
+        note="every read comes from the agent's own view"),
+    Key(WORKS, "http_config.max_header_bytes", INT, 65536, "Maximum request header size in bytes; 0 for 1 MiB.",
+        field="http.max_header_bytes", minimum=1024, maximum=1 << 20, zero=1 << 20, why="no client of this API needs Consul's 1 MiB",
+        reloadable=True),
+    Key(WORKS, "http_config.max_body_bytes", INT, 1 << 20, "Maximum request body size in bytes.", field="http.max_body_bytes", minimum=1024,
+        maximum=1 << 26, reloadable=True),
+    Key(WORKS, "http_config.header_timeout", DURATION, 10.0, "Timeout for reading the request headers, from the first byte.",
+        field="http.header_timeout_s", minimum=0.1, reloadable=True),
+    Key(WORKS, "http_config.body_timeout", DURATION, 60.0, "Timeout for reading the request body.", field="http.body_timeout_s",
+        minimum=0.1, reloadable=True),
+    Key(WORKS, "http_config.read_header_timeout", DURATION, 10.0, "Consul's name for header_timeout; 0 for a day.", minimum=0.1, zero=DAY_S,
+        reloadable=True),
+    Key(WORKS, "http_config.read_timeout", DURATION, 60.0, "Consul's name for body_timeout; it also applies to the headers. 0 for a day.",
+        minimum=0.1, zero=DAY_S, reloadable=True),
+    Key(WORKS, "http_config.idle_timeout", DURATION, 300.0, "Time after which an idle connection is closed; 0 for a day.",
+        field="http.idle_timeout_s", minimum=0.1, zero=DAY_S, reloadable=True),
+    Key(WORKS, "http_config.write_timeout", DURATION, 60.0, "Time after which a client that does not read is disconnected; 0 for a day.",
+        field="http.write_timeout_s", minimum=0.1, zero=DAY_S, reloadable=True),
+    Key(WORKS, "http_config.write_buffer_bytes", INT, 65536, "Unread response bytes above which a client's further requests are paused.",
+        field="http.write_buffer_bytes", minimum=1024, maximum=1 << 24, reloadable=True),
+    Key(WORKS, "http_config.max_blocked_queries", INT, 20_000, "Maximum concurrent blocking queries across all clients.",
+        field="http.max_blocked_queries", minimum=1, reloadable=True),
+    Key(WORKS, "http_config.max_answer_bytes", INT, 64 << 20, "Size of the response cache for repeated requests, in bytes.",
+        field="http.max_answer_bytes", minimum=0, reloadable=True),
+    Key(HARMLESS, "http_config.busy_poll", DURATION, 0.00005, "Busy-wait for the next request.", note="the agent never busy-waits"),
+    Key(HARMLESS, "disable_http_unprintable_char_filter", BOOL, False, "Accept unprintable characters in paths.",
+        note="paths are read as the client encoded them"),
+    Key(WORKS, "disable_kv_key_validation", BOOL, True, "On servers: accept new key names with a `..` segment, and only log a warning.",
+        field="limits.disable_kv_key_validation", why="existing clients may use such names"),
+    Key(HARMLESS, "enable_debug", BOOL, False, "Serve Go's profiler.", note="there is no Go profiler here"),
+)  # fmt: skip
+
+OLD_CONSOLE_NAMES: Mapping[str, str] = {"ui": "ui_config.enabled", "ui_content_path": "ui_config.content_path"}
+
+CONSOLE = (
+    Key(WORKS, "ui_config.enabled", BOOL, False, "Serve the web console.", flags=("ui",), field="console.enabled", dev=True),
+    Key(WORKS, "ui_config.content_path", STRING, "/ui/", "Path of the web console.", flags=("ui-content-path",),
+        field="console.content_path"),
+    Key(WORKS, "ui_config.read_only", BOOL, False, "Reject writes from web pages; other clients can still write.",
+        field="console.read_only", why="Consul does not have this setting", reloadable=True),
+    Key(WORKS, "ui_config.dashboard_url_templates", Kind.MAP, {}, "Links to dashboards, such as service = "
+        "\"https://dash.example/?name={{Service.Name}}&dc={{Datacenter}}\".", field="console.dashboards"),
+    Key(HARMLESS, "ui_config.dir", STRING, "", "Directory of an alternative web console.", flags=("ui-dir",), note=ONE_CONSOLE),
+    Key(HARMLESS, "ui_config.metrics_provider", STRING, "", "Where the console finds metrics.", note=NO_METRICS),
+    Key(HARMLESS, "ui_config.metrics_provider_files", STRINGS, (), "Scripts of the metrics provider.", note=NO_METRICS),
+    Key(HARMLESS, "ui_config.metrics_provider_options_json", STRING, "", "Options of the metrics provider.", note=NO_METRICS),
+    Key(HARMLESS, "ui_config.metrics_proxy", Kind.TABLE, None, "Where the console's metrics requests go.", note=NO_METRICS),
+    Key(WORKS, "ui", BOOL, False, "Serve the web console.", deprecated="ui_config.enabled"),
+    Key(HARMLESS, "ui_dir", STRING, "", "Directory of an alternative web console.", note=ONE_CONSOLE, deprecated="ui_config.dir"),
+    Key(WORKS, "ui_content_path", STRING, "/ui/", "Path of the web console.", deprecated="ui_config.content_path"),
+)  # fmt: skip
+
+MESH = (
+    Key(HARMLESS, "connect.enabled", BOOL, False, "Offer the mesh.", note=NO_MESH),
+    Key(HARMLESS, "connect.enable_mesh_gateway_wan_federation", BOOL, False, "Federate through gateways.", note=NO_MESH),
+    Key(HARMLESS, "connect.enable_serverless_plugin", BOOL, False, "Services of serverless platforms.", note=NO_MESH),
+    Key(HARMLESS, "connect.ca_provider", STRING, "", "Certificate authority of the mesh.", note=NO_MESH),
+    Key(HARMLESS, "connect.ca_config", Kind.TABLE, None, "Settings of that authority.", note=NO_MESH),
+    Key(HARMLESS, "connect.test_ca_leaf_root_change_spread", DURATION, 0.0, "Spread of new certificates.", note=NO_MESH),
+    Key(HARMLESS, "enable_central_service_config", BOOL, True, "Defaults of services come from the cluster.",
+        note="there are no configuration entries yet"),
+    Key(REFUSED, "config_entries.bootstrap", Kind.LIST, (), "Configuration entries to start with.", restricts=_has_intentions,
+        note="there is no mesh; remove the entries of the kind service-intentions, which nothing would enforce"),
+    Key(REFUSED, "default_intention_policy", STRING, "", "Whether services may connect to each other without a rule.",
+        choices=("allow", "deny"), restricts=lambda policy: policy == "deny",
+        note="there is no mesh that could deny a connection; remove deny, and let the services check their clients"),
+    Key(HARMLESS, "peering.enabled", BOOL, True, "Offer cluster peering.", note="there is no cluster peering"),
+    Key(HARMLESS, "xds.update_max_per_second", Kind.FLOAT, 250.0, "Updates per second to proxies.", note=NO_MESH),
+    Key(HARMLESS, "primary_gateways", STRINGS, (), "Gateways of the primary datacenter; repeatable.", flags=("primary-gateway",),
+        note=NO_MESH),
+    Key(HARMLESS, "primary_gateways_interval", DURATION, 30.0, "Interval between attempts to reach them.", note=NO_MESH),
+    Key(HARMLESS, "federation_state_anti_entropy_sync_interval", DURATION, 0.0, "Interval of the mesh gateways' sync.", note=NO_MESH),
+    Key(HARMLESS, "feature_gates", Kind.TABLE, None, "Switches for Consul's optional features.", note="rostra has no feature gates"),
+    Key(HARMLESS, "version", STRING, "", "The version that the agent reports.", note="it is accepted for Go's sdk/testutil"),
+    Key(HARMLESS, "disable_anonymous_signature", BOOL, True, "Omit the ID from update checks.", note=NO_PHONE),
+    Key(HARMLESS, "disable_update_check", BOOL, True, "No update checks.", note=NO_PHONE),
+    Key(HARMLESS, "disable_remote_exec", BOOL, True, "Disable remote execution over gossip.",
+        note="commands over gossip do not exist here"),
+    Key(HARMLESS, "reap", BOOL, False, "Reap orphaned processes.", note="Consul 0.7.1 and later ignore it too"),
+    Key(HARMLESS, "disable_coordinates", BOOL, False, "No network coordinates.", note="coordinates come with gossip"),
+)  # fmt: skip

@@ -1,0 +1,253 @@
+"""Rules for the ``tls`` block. Each section inherits from ``tls.defaults`` and from the keys that Consul had before 1.12.
+
+This module opens no files: ``rostra.agent.tls`` checks the certificates at the start.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from rostra.common.model.addresses import host_port
+from rostra.common.net.listening import UNIX
+from rostra.config.addresses.machine import is_local, is_unspecified
+from rostra.config.cipher_suites import openssl_names
+from rostra.config.key import Value
+from rostra.config.keys import SETTINGS
+from rostra.config.merged import Merged
+from rostra.config.raw_values import Diagnostics
+
+SECTIONS: Final = ("https", "grpc", "internal_rpc")
+OLDER: Final[Mapping[tuple[str, str], str]] = {
+    ("https", "verify_incoming"): "verify_incoming_https",
+    ("internal_rpc", "verify_incoming"): "verify_incoming_rpc",
+}
+"""Older keys that apply to one section. The other older keys have the same name as the key of the section."""
+FILES: Final = ("ca_file", "ca_path", "cert_file", "key_file")
+DEMANDS: Final = ("verify_incoming", "verify_outgoing", "verify_server_hostname")
+OLDER_VERSIONS: Final = {"tls10": "tlsv1_0", "tls11": "tlsv1_1", "tls12": "tlsv1_2", "tls13": "tlsv1_3"}
+AGENTS: Final = "internal_rpc"
+RENEWS_ITSELF: Final = f"tls.{AGENTS}.renews_itself"
+
+
+def settle_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool) -> None:
+    """Decides the effective values of every section. ``renews_itself``: the node gets its certificate from the cluster. Must run after
+    ``settle_addresses``."""
+    if renews_itself:
+        _lend_certificate(merged)
+    elif merged.values["tls.grpc.use_auto_cert"]:
+        advice = "tls.grpc.use_auto_cert is used only in a secure cluster, or with auto_encrypt.tls"
+        diagnostics.warn(merged.origin("tls.grpc.use_auto_cert"), advice)
+    for section in SECTIONS:
+        _inherit(merged, section)
+        _check_files(merged, section, diagnostics)
+        _settle_protocol(merged, section, diagnostics)
+    if diagnostics.bad_paths.isdisjoint(("auto_encrypt.tls", "auto_config.enabled")):  # their refusal says what is missing
+        _settle_agents(merged, diagnostics)
+    _settle_older_keys(merged, diagnostics)
+    for section in ("https", "grpc"):
+        _check_clients(merged, section, diagnostics)
+    _check_ports(merged, diagnostics)
+    _check_use_in_checks(merged, diagnostics)
+
+
+def _lend_certificate(merged: Merged) -> None:
+    """Gives the node's certificate to each port for programs that asks for TLS and has no certificate."""
+    values = merged.values
+    asks = {"https": values["ports.https"] > 0 or values["ports.dns_tls"] > 0, "grpc": values["tls.grpc.use_auto_cert"]}
+    for section in asks:
+        if asks[section] and not any(values[f"{prefix}cert_file"] for prefix in (f"tls.{section}.", "tls.defaults.", "")):
+            for name in ("cert_file", "key_file"):
+                merged.derive(f"tls.{section}.{name}", values[f"tls.{AGENTS}.{name}"], merged.origins[f"tls.{AGENTS}.{name}"])
+                merged.given.add(f"tls.{section}.{name}")
+
+
+def renewed_sections(merged: Merged, *, renews_itself: bool) -> dict[str, Value]:
+    """Marks the sections that have the node's own certificate, so that they follow its renewals. Must run after ``settle_public_grpc``,
+    which may give the certificate of HTTPS to the gRPC port."""
+    own = merged.values[f"tls.{AGENTS}.cert_file"]
+    return {f"tls.{each}.renews_itself": True for each in SECTIONS if renews_itself and merged.values[f"tls.{each}.cert_file"] == own}
+
+
+def _inherit(merged: Merged, section: str) -> None:
+    for path in [path for path in SETTINGS if path.startswith(f"tls.{section}.")]:
+        source = _source(merged, section, path.rpartition(".")[2])
+        if source:
+            merged.derive(path, merged.values[source], merged.origins[source])
+    if f"tls.{section}.cert_file" in merged.given and not merged.values[f"tls.{section}.cert_file"]:
+        # An explicitly empty certificate means no TLS for this listener, whatever the defaults are. A demand keeps the authorities.
+        keeps_authorities = section == AGENTS and _demands(merged, section)
+        _clear(merged, section, ("key_file",) if keeps_authorities else FILES, merged.origins[f"tls.{section}.cert_file"])
+
+
+def _clear(merged: Merged, section: str, names: Sequence[str], origin: str) -> None:
+    for name in names:
+        merged.derive(f"tls.{section}.{name}", "", origin)
+
+
+def _demands(merged: Merged, section: str) -> list[str]:
+    """Returns the paths with which a source asks this section to verify something."""
+    return [source for name in DEMANDS if (source := _source(merged, section, name)) and merged.values[source]]
+
+
+def _has_authority(merged: Merged, section: str) -> bool:
+    return bool(merged.values[f"tls.{section}.ca_file"] or merged.values[f"tls.{section}.ca_path"])
+
+
+def _source(merged: Merged, section: str, name: str) -> str:
+    """Returns the path that provides the value for a key of a section; empty if no source has set one."""
+    ways = (f"tls.{section}.{name}", f"tls.defaults.{name}", OLDER.get((section, name), ""), name)
+    return next((path for path in ways if path in merged.given), "")
+
+
+def _has_door_for_agents(merged: Merged) -> bool:
+    return "consensus" in merged.values["roles"] or bool(merged.values["grpc_addr"])
+
+
+def _check_files(merged: Merged, section: str, diagnostics: Diagnostics) -> None:
+    for name, other in (("cert_file", "key_file"), ("key_file", "cert_file")):
+        if merged.values[f"tls.{section}.{name}"] and not merged.values[f"tls.{section}.{other}"]:
+            diagnostics.problem(merged.origin(_source(merged, section, name)), f"tls.{section}.{name} needs {other} too")
+
+
+def _settle_protocol(merged: Merged, section: str, diagnostics: Diagnostics) -> None:
+    """Decides the oldest version, and checks the cipher suites."""
+    path = f"tls.{section}.tls_min_version"
+    version = OLDER_VERSIONS.get(merged.values[path], merged.values[path])
+    if version in ("tlsv1_0", "tlsv1_1"):
+        source = _source(merged, section, "tls_min_version")
+        diagnostics.warn(merged.origin(source), f"{source}: the oldest version that this agent speaks is TLS 1.2")
+    merged.derive(path, version if version in ("tls_auto", "tlsv1_3") else "tlsv1_2", merged.origins[path])
+    try:
+        openssl_names(merged.values[f"tls.{section}.tls_cipher_suites"])
+    except ValueError as error:
+        source = _source(merged, section, "tls_cipher_suites")
+        diagnostics.problem(merged.origin(source), f"{source}: {error}")
+
+
+def _settle_agents(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Decides between mutual TLS, TLS to the servers only, and plaintext. A demand for TLS never leads to plaintext."""
+    values, demands = merged.values, _demands(merged, AGENTS)
+    has_certificate, has_authority = bool(values["tls.internal_rpc.cert_file"]), _has_authority(merged, AGENTS)
+    has_door = _has_door_for_agents(merged)
+    if has_authority and not has_certificate and not has_door:
+        merged.derive("tls.internal_rpc.verify_incoming", False, "no port for other agents")
+        if not _source(merged, AGENTS, "verify_outgoing").startswith("tls."):  # so that the effective configuration means the same
+            merged.derive("tls.internal_rpc.verify_outgoing", True, "with an authority")
+            merged.given.add("tls.internal_rpc.verify_outgoing")
+    elif has_authority and has_certificate:
+        if not _source(merged, AGENTS, "verify_incoming"):
+            merged.derive("tls.internal_rpc.verify_incoming", True, "with a certificate")
+    else:
+        needed = (("ca_file (or ca_path)", has_authority), ("cert_file and key_file", has_certificate or not has_door))
+        missing = ", ".join(name for name, is_there in needed if not is_there)
+        files = [_source(merged, AGENTS, name) for name in FILES if values[f"tls.internal_rpc.{name}"]]
+        for source in demands or [source for source in files[:1] if source.startswith("tls.internal_rpc.")]:
+            diagnostics.problem(merged.origin(source), f"{source} asks for TLS between agents: add {missing} to tls.internal_rpc")
+        if files:
+            diagnostics.warn(merged.origin(files[0]), f"connections between agents have no TLS: for that, add {missing} to tls.defaults")
+        _clear(merged, AGENTS, FILES, "incomplete" if files else "default")
+        values["tls.internal_rpc.verify_incoming"] = False
+    if values["tls.internal_rpc.verify_server_hostname"] and not values["datacenter"]:
+        diagnostics.problem("-datacenter", "verify_server_hostname checks names that contain the datacenter: set it here too")
+
+
+def _settle_older_keys(merged: Merged, diagnostics: Diagnostics) -> None:
+    """An older key that requires client certificates for one section overrides ``tls.defaults``, if the section can verify them."""
+    values = merged.values
+    for (section, name), older in OLDER.items():
+        path = f"tls.{section}.{name}"
+        if values[older] and path not in merged.given and values[f"tls.{section}.cert_file"] and _has_authority(merged, section):
+            merged.derive(path, True, merged.origins[older])
+    source = _source(merged, "https", "verify_incoming")
+    if source == "verify_incoming_https" and not values[source] and values["verify_incoming"] and values["ports.https"] > 0:
+        effect = "unlike in Consul 1.8, HTTPS accepts clients without a certificate"
+        diagnostics.warn(merged.origin(source), f"{source} = false overrides verify_incoming: {effect}")
+
+
+def _check_clients(merged: Merged, section: str, diagnostics: Diagnostics) -> None:
+    """Reports a check of clients that cannot be made. Without a certificate, HTTPS stays closed, but the gRPC port would be plaintext."""
+    source = _source(merged, section, "verify_incoming")
+    if not source or not merged.values[source]:
+        return
+    origin = merged.origin(source)
+    if merged.values[f"tls.{section}.cert_file"]:
+        if not _has_authority(merged, section):
+            diagnostics.problem(
+                origin, f"tls.{section}.verify_incoming needs a ca_file or ca_path to check the certificates of clients with"
+            )
+    elif source in ("tls.defaults.verify_incoming", "verify_incoming"):
+        merged.derive(f"tls.{section}.verify_incoming", False, "no certificate")
+    elif section == "grpc" and merged.values["ports.grpc"] > 0:
+        diagnostics.problem(origin, f"{source} asks for TLS: add cert_file and key_file to tls.grpc, or set ports.grpc = -1")
+    else:
+        diagnostics.ignore(origin, f"{source} has no effect: without cert_file and key_file, the port of tls.{section} stays closed")
+
+
+def _check_use_in_checks(merged: Merged, diagnostics: Diagnostics) -> None:
+    path = "enable_agent_tls_for_checks"
+    if merged.values[path] and not (_has_authority(merged, AGENTS) or merged.values["tls.https.cert_file"]):
+        diagnostics.ignore(merged.origin(path), f"{path} has no effect: the agent has neither a certificate nor an authority")
+        merged.derive(path, False, "no certificate")
+    if merged.values["server_name"] and not merged.values[path]:
+        diagnostics.ignore(merged.origin("server_name"), f"server_name has no effect without {path}: a certificate has its own names")
+
+
+def _check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
+    for path, role in (("ports.https", "gateway"), ("ports.dns_tls", "dns")):
+        if merged.values[path] > 0 and role in merged.values["roles"] and not merged.values["tls.https.cert_file"]:
+            diagnostics.warn(merged.origin(path), f"{path}: there is no certificate for it, so it stays closed: add tls.https.cert_file "
+                             "and key_file")  # fmt: skip
+            merged.derive(path, -1, "no certificate")
+
+
+def warn_of_plaintext(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Warns of each door that other machines can reach without TLS. Must run after ``settle_access``."""
+    for door, path, address, danger in _plaintext_doors(merged):
+        host = address.rpartition(":")[0].strip("[]")
+        if not is_local(host) or is_unspecified(host):
+            diagnostics.warn(merged.origin(path), f"the {door} at {address} is {danger}")
+    if (
+        _has_door_for_agents(merged)
+        and merged.values["tls.internal_rpc.cert_file"]
+        and not merged.values["tls.internal_rpc.verify_incoming"]
+    ):
+        source = _source(merged, AGENTS, "verify_incoming")
+        diagnostics.warn(merged.origin(source), "the server port and -grpc-addr accept clients without a certificate: anyone who "
+                      "can connect to them has full control of this node")  # fmt: skip
+
+
+def check_grpc_protocol(merged: Merged, diagnostics: Diagnostics) -> None:
+    """gRPC has one list of cipher suites for a process, so the stricter section decides for both. Must run after
+    ``settle_public_grpc``."""
+    values = merged.values
+    if diagnostics.problems or not (values["tls.grpc.cert_file"] and _has_authority(merged, AGENTS)):
+        return
+    for name in ("tls_min_version", "tls_cipher_suites"):
+        if len({values[f"tls.{section}.{name}"].replace("tls_auto", "tlsv1_2") for section in ("grpc", AGENTS)}) > 1:
+            diagnostics.warn(f"tls.grpc.{name}", f"it differs from tls.internal_rpc.{name}: both accept only what both settings permit")
+
+
+def _plaintext_doors(merged: Merged) -> Iterator[tuple[str, str, str, str]]:
+    """Yields the name of a door, the path of its address setting, ``HOST:PORT``, and what is wrong with it."""
+    values = merged.values
+    has_agents_tls = bool(values["tls.internal_rpc.cert_file"])
+    needs_token = values["acl.enabled"] and values["acl.default_policy"] == "deny" and not values["acl.report_only"]
+
+    def danger(of_open_door: str) -> str:
+        if needs_token:
+            return "not encrypted: anyone who can read its traffic gets the tokens that callers send"
+        return f"neither encrypted nor authenticated: anyone who can connect to it {of_open_door}"
+
+    if values["grpc_addr"] and not has_agents_tls:  # access control does not cover consensus and gossip there
+        full_control = "neither encrypted nor authenticated: anyone who can connect to it has full control of this node"
+        yield "port for other roles", "grpc_addr", values["grpc_addr"], full_control
+    if "consensus" in values["roles"] and not has_agents_tls:
+        address = host_port(values["bind_addr"], values["ports.server"])
+        yield "server port", "bind_addr", address, danger("can write to the catalog and take part in Raft")
+    if "gateway" in values["roles"]:
+        for door, name, is_secure in (("HTTP port", "http", False), ("gRPC port", "grpc", bool(values["tls.grpc.cert_file"]))):
+            hosts = [host for host in values[f"addresses.{name}"] if not host.startswith(UNIX)]
+            for host in hosts if values[f"ports.{name}"] > 0 and not is_secure else ():
+                path = f"addresses.{name}" if f"addresses.{name}" in merged.given else "client_addr"
+                yield door, path, host_port(host, values[f"ports.{name}"]), danger("can read and write the catalog")

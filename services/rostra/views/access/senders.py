@@ -1,0 +1,56 @@
+"""Tells a gRPC port which calls have a valid token, before it reads their requests. Both classes implement ``intake_turns.Senders``."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Final
+
+from rostra.common.model.access import ANONYMOUS_TOKEN, Token
+
+if TYPE_CHECKING:
+    from rostra.views.access.callers import Callers, Rights
+
+KEPT_S: Final = 60.0
+"""How long a deleted token can stay exempt in a process without views. Its requests are still refused."""
+
+
+class CachedSenders:
+    """Uses the tokens that the views watch. ``default`` returns the token for calls without one."""
+
+    def __init__(self, callers: Callers, default: Callable[[], str] = str) -> None:
+        self._callers = callers
+        self._default = default
+
+    def is_exempt(self, secret: str) -> bool:
+        rights = self._callers.rights_now(secret or self._default())
+        return rights is not None and _exempts(rights, secret)
+
+    async def look_up(self, secret: str) -> bool:
+        return _exempts(await self._callers.rights(secret or self._default()), secret)
+
+
+def _exempts(rights: Rights, secret: str) -> bool:
+    """A caller that may write keys needs no token, because it could fill the memory with values anyway."""
+    return rights.may_write_keys or (bool(secret) and rights.permits_anything and rights.caller.accessor_id != ANONYMOUS_TOKEN)
+
+
+class ResolvedSenders:
+    """For a process without views. ``resolve`` reads a token from a catalog, and must not need a leader."""
+
+    def __init__(self, resolve: Callable[[str], Awaitable[Token]]) -> None:
+        self._resolve = resolve
+        self._valid: set[str] = set()
+
+    def is_exempt(self, secret: str) -> bool:
+        return secret in self._valid
+
+    async def look_up(self, secret: str) -> bool:
+        if not secret:
+            return False
+        token = await self._resolve(secret)
+        if token.accessor_id == ANONYMOUS_TOKEN or token.links == Token("").links:
+            return False
+        self._valid.add(secret)
+        asyncio.get_running_loop().call_later(KEPT_S, self._valid.discard, secret)
+        return True

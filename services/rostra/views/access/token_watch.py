@@ -1,0 +1,350 @@
+"""What the catalog says about the tokens that are used in this process, kept up to date over the Watch stream.
+
+The server sends a change of a token before it answers a later barrier, so a fresh read never meets outdated rights. Tokens are kept
+apart from the topics, and those with the same links share their grants. The driver calls ``open`` and ``close``, sends what ``take``
+returns, and passes the answers to ``told``. While tokens are ``renewing``, their requests must go before any barrier.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from typing import Final, Protocol
+
+from msgspec.structs import replace
+
+from rostra.common.loop.timeouts import timeout_in_steps
+from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, TokenGrants
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.history import History
+from rostra.common.model.secret import bounded_secret
+from rostra.common.role_clients.token_messages import FIRST_NUMBER, TokenState, TokenStates, WatchTokens, read_grants
+from rostra.errors import Busy, RostraError
+from rostra.views.barriers import Barrier
+
+MAX_BYTES: Final = 64 * 1024 * 1024
+"""Memory for tokens and their rights: about 40,000 tokens that share some policies. The least recently used is forgotten first."""
+TOKEN_BYTES: Final = 1536
+"""What one token takes in this process, without its secret and its grants."""
+GRANTS_BYTES: Final = 8192
+"""What the permissions of some grants take without any rule."""
+RULES_FACTOR: Final = 8
+"""Rules that were read and merged take this many times the bytes of their text."""
+MIN_TOKENS: Final = 1024
+"""So many tokens are kept however long their policies are. Otherwise blocking queries could displace each other's tokens forever."""
+MAX_AS_TOPICS: Final = 4096
+"""Most tokens that are kept with a server of version 0.2, where each counts as a topic of the stream."""
+MAX_LOOK_UPS: Final = 4096
+"""Most tokens that are looked up at a time. A further one is refused with ``Busy``."""
+MAX_BATCH: Final = 256
+"""Most tokens that one message adds, and most that it removes."""
+
+
+class Driver(Protocol):
+    """The part of the driver of the Watch stream that this module needs."""
+
+    upstream: str
+
+    def need(self) -> None: ...
+
+    def wake(self) -> None: ...
+
+    def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]: ...
+
+    def no_leader_error(self) -> RostraError: ...
+
+
+class _Shared:
+    """The grants of ``users`` tokens."""
+
+    __slots__ = ("data", "grants", "size", "users")
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+        self.grants = read_grants(data)
+        self.size = GRANTS_BYTES + RULES_FACTOR * len(data)
+        self.users = 0
+
+
+class _Token:
+    """``shared`` is None while the token is not known to be valid. The server said so at ``index`` of ``history``. ``stream`` is the number
+    of the stream on which it has answered; 0: an answer is awaited. ``is_doubted``: the answer counts only after a barrier."""
+
+    __slots__ = (
+        "accessor_id",
+        "askers",
+        "error",
+        "expiration_ns",
+        "history",
+        "index",
+        "is_doubted",
+        "number",
+        "secret",
+        "shared",
+        "stream",
+    )
+
+    def __init__(self, number: int, secret: str) -> None:
+        self.number = number
+        self.secret = secret
+        self.shared: _Shared | None = None
+        self.accessor_id = self.history = ""
+        self.expiration_ns = self.index = self.stream = self.askers = 0
+        self.is_doubted = False
+        self.error: RostraError | None = None
+
+    @property
+    def is_known(self) -> bool:
+        return self.shared is not None and not self.is_doubted
+
+
+class TokenWatch:
+    """The tokens of a hub. ``history`` is that of its views."""
+
+    def __init__(self, driver: Driver, history: History, hold_s: float) -> None:
+        self._hold_s = hold_s
+        self._driver = driver
+        self._history = history
+        self._tokens: OrderedDict[str, _Token] = OrderedDict()
+        self._numbered: dict[int, _Token] = {}
+        self._numbers = itertools.count(FIRST_NUMBER)
+        self._shared: dict[bytes, _Shared] = {}
+        self._bytes = 0
+        self._streams = itertools.count(1)
+        self._stream = 0
+        self._missed_at: float | None = None
+        """When a look-up first found that there is no server; None while there is one."""
+        self._as_topics = False
+        self._to_add: dict[int, str] = {}
+        self._to_remove: list[int] = []
+        self._asked: dict[_Token, asyncio.Event] = {}
+        """The tokens that are being looked up. The event is set at each answer."""
+        self._removed_at = 0
+        """The highest index at which a token was found to be gone."""
+        self.renewing: set[int] = set()
+        """Tokens of earlier streams about which the present server has said nothing yet."""
+        self.touch: Callable[[str], None] = self._tokens.move_to_end
+        """Notes the use of a token that is known."""
+        self.on_change: Callable[[str], None] = lambda secret: None
+        """Called when what ``look_up`` returned for a secret has changed, or is no longer watched."""
+        self.on_removal: Callable[[str], None] = lambda secret: None
+        """Called when a secret is no longer watched."""
+
+    def __len__(self) -> int:
+        return len(self._tokens)
+
+    @property
+    def upstream(self) -> str:
+        """Address of the catalog; empty if there is none."""
+        return self._driver.upstream
+
+    @property
+    def is_asking(self) -> bool:
+        return bool(self._asked)
+
+    def server_found(self) -> None:
+        self._missed_at = None
+
+    async def look_up(self, secret: str, *, is_fresh: bool, patience_s: float, holds: bool) -> TokenGrants | None:
+        """What a token may do; None if it is not valid. A token that the server does not know may be new, so that answer is confirmed by a
+        barrier. With ``is_fresh``, every answer is. Gives up after ``patience_s``. With ``holds``, it waits up to the hold time, unless a
+        server has already been missing for that long."""
+        token = self._tokens.get(secret)
+        if token is None or is_fresh or not token.is_known:
+            token = self._begin(secret)
+            try:
+                async with timeout_in_steps(self._timeout_steps(patience_s, self._hold_s if holds else patience_s)):
+                    await self._ask(token, is_fresh)
+            except TimeoutError:
+                raise self._driver.no_leader_error() from None
+            finally:
+                self._end(token)
+        if token.shared is None:
+            return None
+        grants = token.shared.grants
+        return replace(grants, token=replace(grants.token, accessor_id=token.accessor_id, expiration_time_ns=token.expiration_ns))
+
+    def release(self, secret: str) -> None:
+        """Forgets a token, unless it is being looked up."""
+        token = self._tokens.get(secret)
+        if token is not None and not token.askers:
+            self._remove(token)
+
+    def forget(self) -> None:
+        """Forgets all that servers have said. Look-ups in progress ask again."""
+        self._removed_at = 0
+        for token in tuple(self._tokens.values()):
+            if not token.askers:
+                self._remove(token)
+                continue
+            self._unwatch(token)
+            self._set(token, TokenState(0))
+            token.index = token.stream = 0
+            token.number = next(self._numbers)
+            self._watch(token)
+
+    def open(self, *, as_topics: bool) -> None:
+        """Starts a stream, and asks about all tokens again. ``as_topics``: the server is of version 0.2."""
+        self._as_topics = as_topics
+        self._make_room()
+        self._stream = next(self._streams)
+        self._to_add = {number: token.secret for number, token in self._numbered.items()}
+        self.renewing = set(self._to_add)
+
+    def close(self) -> None:
+        """Ends the stream. The tokens keep their state."""
+        self._stream = 0
+        self._to_add.clear()
+        self._to_remove.clear()
+
+    def take(self) -> WatchTokens | None:
+        """Returns the next request to send, or None. Tokens are added last, so that the server never has more than this process."""
+        if not (self._to_add or self._to_remove):
+            return None
+        remove, self._to_remove = self._to_remove[:MAX_BATCH], self._to_remove[MAX_BATCH:]
+        numbers = () if self._to_remove else tuple(itertools.islice(self._to_add, MAX_BATCH))
+        return WatchTokens({number: bounded_secret(self._to_add.pop(number)) for number in numbers}, remove)
+
+    def told(self, event: TokenStates) -> None:
+        """Takes what the server says."""
+        for state in event.states:
+            token = self._numbered.get(state.number)
+            if token is None:
+                continue
+            self.renewing.discard(state.number)
+            if state.error is not None:
+                token.error = state.error
+                self._remove(token)
+            elif state.is_pending:
+                token.stream = 0
+            else:
+                self._take_state(token, state, event.index)
+            if token.askers:
+                self._asked[token].set()
+            elif token.error is None and not token.is_known:
+                self._remove(token)
+        self._make_room()
+
+    def _take_state(self, token: _Token, state: TokenState, index: int) -> None:
+        """A server that lags behind this process takes no token back in time, and its word alone brings back none that was removed."""
+        token.stream = self._stream
+        is_older = bool(self._history.awaited) and index < token.index
+        if is_older and token.history == self._history.name:
+            return
+        was_known = token.is_known
+        if token.shared is not None and state.grants is None:
+            self._removed_at = max(self._removed_at, index)
+        self._set(token, state)
+        token.index, token.history = index, self._history.name
+        # In report mode, an unknown token gets grants with the accessor ID of the anonymous one.
+        is_stranger = state.accessor_id == ANONYMOUS_TOKEN and token.secret not in ("", ANONYMOUS_SECRET)
+        may_be_gone = bool(self._history.awaited) and index < self._removed_at
+        token.is_doubted = is_older or (not was_known and (is_stranger or may_be_gone))
+
+    def _set(self, token: _Token, state: TokenState) -> None:
+        old = token.shared
+        new = None if state.grants is None else self._shared.get(state.grants) or _Shared(state.grants)
+        if (old, token.accessor_id, token.expiration_ns) == (new, state.accessor_id, state.expiration_time_ns):
+            return
+        token.shared, token.accessor_id, token.expiration_ns = new, state.accessor_id, state.expiration_time_ns
+        if new is not None:
+            if not new.users:
+                self._shared[new.data] = new
+                self._bytes += new.size
+            new.users += 1
+        if old is not None:
+            old.users -= 1
+            if not old.users:
+                del self._shared[old.data]
+                self._bytes -= old.size
+            self.on_change(token.secret)
+
+    def _begin(self, secret: str) -> _Token:
+        token = self._tokens.get(secret)
+        if token is None:
+            if len(self._asked) >= MAX_LOOK_UPS:
+                raise Busy(f"{MAX_LOOK_UPS} tokens are being looked up in this process")
+            token = self._tokens[secret] = _Token(next(self._numbers), secret)
+            self._bytes += TOKEN_BYTES + len(secret)
+            self._watch(token)
+        if not token.askers:
+            self._asked[token] = asyncio.Event()
+        token.askers += 1
+        self._driver.need()
+        return token
+
+    def _end(self, token: _Token) -> None:
+        token.askers -= 1
+        if not token.askers:
+            del self._asked[token]
+            if token.error is None and not token.is_known:
+                self._remove(token)
+
+    def _timeout_steps(self, step_s: float, longest_s: float) -> Iterator[float]:
+        """One step, and more while a server is expected."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + longest_s
+        self._expects_server(clock())  # notes since when the server is missing
+        yield step_s
+        while (now := clock()) < deadline and self._expects_server(now):
+            yield min(step_s, deadline - now)
+
+    def _expects_server(self, now: float) -> bool:
+        """Whether there is a server, or this process may only be starting or moving to another one."""
+        if not self._driver.upstream and self._missed_at is None:
+            self._missed_at = now
+        return self._missed_at is None or now < self._missed_at + self._hold_s
+
+    async def _ask(self, token: _Token, is_fresh: bool) -> None:
+        if not is_fresh:
+            await self._answer(token)
+        if is_fresh or not token.is_known:
+            await self._confirm(token)
+
+    async def _answer(self, token: _Token) -> None:
+        """Waits until the present server has answered."""
+        answered = self._asked[token]
+        while token.error is None and not (self._stream and token.stream == self._stream):
+            answered.clear()
+            await answered.wait()
+        if token.error is not None:
+            raise token.error
+
+    async def _confirm(self, token: _Token) -> None:
+        """Waits for a barrier that was sent after the answer, on the same stream."""
+        while True:
+            before = (token.number, token.stream)
+            await asyncio.shield(self._driver.barrier(Consistency.DEFAULT))
+            if token.error is None and self._stream and before == (token.number, token.stream) == (token.number, self._stream):
+                token.is_doubted = False
+                return
+            await self._answer(token)
+
+    def _watch(self, token: _Token) -> None:
+        self._numbered[token.number] = token
+        if self._stream:
+            self._to_add[token.number] = token.secret
+            self._driver.wake()
+
+    def _unwatch(self, token: _Token) -> None:
+        del self._numbered[token.number]
+        self.renewing.discard(token.number)
+        if self._to_add.pop(token.number, None) is None and self._stream:
+            self._to_remove.append(token.number)
+            self._driver.wake()
+
+    def _remove(self, token: _Token) -> None:
+        del self._tokens[token.secret]
+        self._bytes -= TOKEN_BYTES + len(token.secret)
+        self._unwatch(token)
+        self._set(token, TokenState(0))
+        self.on_removal(token.secret)
+
+    def _make_room(self) -> None:
+        """Tokens that are being looked up take no place of others, so that a flood of unknown ones displaces none."""
+        while (kept := len(self._tokens) - len(self._asked)) > MIN_TOKENS and (
+            self._bytes - len(self._asked) * TOKEN_BYTES > MAX_BYTES or (self._as_topics and kept > MAX_AS_TOPICS)
+        ):
+            self._remove(next(token for token in self._tokens.values() if not token.askers))

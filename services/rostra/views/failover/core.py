@@ -1,0 +1,325 @@
+"""Decides which server a hub uses, when it leaves it, and how long it pauses (docs/design/failover.md). Pure.
+
+*Make before break.* A server that is silent, behind or late is only in *doubt*. The hub keeps it, and makes an *attempt* at another one: it
+opens a stream and reads the first report. It moves if that server is fresh, and drops the attempt if its own server recovers first.
+A *round* asks each other server once. If none is fresh, the best one that answered is used.
+
+The driver tells what happens and calls ``step``. Then it keeps a stream to ``server`` and to each of ``attempts``, and closes all others.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+import random
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.loop.back_off import BackOff
+from rostra.common.model.consistency import Contact
+from rostra.common.role_clients.messages import IDLE_REPORT_S, REPORT_S
+from rostra.views.failover.preference import Preference
+from rostra.views.limits import HubLimits
+
+MAX_BACKOFF: Final = 4
+"""The timeout doubles with each doubt, up to this factor. A request then still reaches two other servers within the hold time."""
+
+
+class Reason(enum.IntEnum):
+    """Why a hub leaves its server; ``connection`` has the words. The higher, the less a call to that server is worth waiting for."""
+
+    ENDED, CHOICE, LATE, BEHIND, SILENT = range(5)
+
+
+class State(enum.Enum):
+    """What the hub does about its server."""
+
+    SEARCHING = enum.auto()
+    """It has no server, and makes attempts."""
+    STAYING = enum.auto()
+    """It has a server, and no doubt. The only attempt may be a move by choice."""
+    DOUBTING = enum.auto()
+    """It keeps a server that is silent, behind or late, and makes attempts."""
+
+
+class Demand(Struct, frozen=True, kw_only=True):
+    """What the hub needs."""
+
+    is_idle: bool = False
+    """No request has used the hub for a while."""
+    waits: bool = False
+    """Something waits for a server."""
+    asked_at: float = math.inf
+    """Since when a barrier is pending, during which the server reports often."""
+    oldest_at: float = math.inf
+    """Since when the oldest barrier or write waits."""
+    may_choose: bool = True
+    """A move would cost little."""
+
+    @property
+    def is_urgent(self) -> bool:
+        """Whether a request waits, not only the agent's own work."""
+        return self.waits and not self.is_idle
+
+
+class Attempt(Struct):
+    """A stream to another server, which is not used yet."""
+
+    began_at: float
+    is_fresh: bool = False
+    """Its first report showed a leader, a recent contact, and no hindrance."""
+    applied_index: int | None = None
+    """The index in that report; None until it has come."""
+
+
+class Failover:
+    """The choice of a server. Other code may read the public attributes; only the methods change them."""
+
+    def __init__(self, limits: HubLimits, rng: random.Random) -> None:
+        self.state = State.SEARCHING
+        """The result of the last step, move or failure."""
+        self.server = ""
+        """The address of the server in use. Empty exactly while the state is ``SEARCHING``."""
+        self.attempts: dict[str, Attempt] = {}
+        """The open attempts, by address."""
+        self.reason = Reason.ENDED
+        """Why the hub left, or is about to leave, its last server."""
+        self.is_lost = False
+        """``server`` owes a report for the longest timeout, so requests cannot count on it. It is still kept."""
+        self.is_exhausted = False
+        """All other servers were tried, and none was fresh."""
+        self.has_choice = False
+        """Another server answered in the last round."""
+        self.heard_at = 0.0
+        """When ``server`` last sent anything, plus the time in which this process did not run."""
+        self.moved_at = -math.inf
+        """When the hub began to use ``server``."""
+
+        self._limits = limits
+        """The timeouts."""
+        self._longest_s = MAX_BACKOFF * limits.timeout_s
+        """The timeout for silence after all doublings."""
+        self._lot = rng.random()
+        """This hub's share of the random time that idle hubs wait; from 0 to 1."""
+        self._backoff = 1
+        """The present factor of the timeouts; from 1 to ``MAX_BACKOFF``."""
+        self._retry = BackOff(rng)
+        """The pauses after broken streams."""
+        self._preference = Preference(limits, rng)
+        """The server that the hub likes best."""
+        self._chosen = ""
+        """The target of a move by choice; empty if none is due."""
+
+        self._report = Contact()
+        """The last report of ``server``."""
+        self._behind_at: float | None = None
+        """When ``server`` comes into doubt, because its reports show a fault. None while they show none."""
+        self._active_at = -math.inf
+        """When the hub last ceased to be idle. A report was due then."""
+        self._doubted_at = -math.inf
+        """The last step in which the hub was searching or doubting. Pauses and timeouts become short again some time after it."""
+        self._pause_until = -math.inf
+        """No attempt begins before this time, because a stream has broken."""
+        self._round_ended_at = -math.inf
+        """When a round last found servers, but no fresh one. The next round waits for a timeout after it."""
+        self._tried: set[str] = set()
+        """The servers that have failed, or were left, in this round."""
+        self._used_at: dict[str, float] = {}
+        """When each server was last tried or left. The one with the oldest time is tried first."""
+
+    def heard(self, now: float) -> None:
+        """Takes note of any message of ``server``."""
+        self.heard_at = now
+
+    def reported(self, report: Contact, now: float) -> bool:
+        """Takes a report of ``server``. Returns whether it is news for ``step``."""
+        before = (self._behind_at, self._report.leader_address)
+        self._report = report
+        grace_s = min(self._grace_s(report), max(0.0, self._limits.election_s - report.last_contact_ms / 1000))
+        if report.is_sound:
+            self._behind_at = None
+        elif self._behind_at is None or now + grace_s < self._behind_at:
+            self._behind_at = now + grace_s
+        return before != (self._behind_at, report.leader_address)
+
+    def answered(self, address: str, report: Contact) -> None:
+        """Takes the first report of an attempt."""
+        attempt = self.attempts[address]
+        attempt.is_fresh = report.known_leader and not report.hindrance and report.last_contact_ms < 1000 * self._limits.election_s
+        attempt.applied_index = report.applied_index
+
+    def failed(self, address: str, now: float) -> None:
+        """Takes the end of the stream of ``server`` or of an attempt."""
+        self._drop(address, now)
+        self._pause_until = now + self._retry.next_delay_s()
+        if address == self.server:
+            self.state, self.server = State.SEARCHING, ""
+            self.reason = Reason.ENDED
+            self.is_lost = False
+            self._round_ended_at = -math.inf
+
+    def woke(self, now: float) -> None:
+        """Takes note that the hub is no longer idle. It asks for a report, which is therefore due now."""
+        self._active_at = now
+
+    def delayed(self, since: float, now: float) -> None:
+        """Takes note that this process could not make a step that was due. That time says nothing about the server."""
+        self.heard_at = min(now, self.heard_at + max(0.0, now - since))
+
+    def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
+        """``addresses`` are the known servers. Returns the time of the next step, unless something happens before."""
+        lost_at = self._report_due(demand) + self._longest_s if self.server else math.inf
+        self.is_lost = now >= lost_at
+        # Only gossip or the connection ends an attempt: a timer would throw away what a busy server has done for it.
+        for address in self.attempts.keys() - addresses:
+            self._drop(address, now)
+        next_at, reason = self._doubt(now, demand) if self.server else (now, self.reason)
+        if now < next_at:
+            self._stay(now, addresses, population, demand)
+        else:
+            self.state = State.DOUBTING if self.server else State.SEARCHING
+            self.reason, self._doubted_at = reason, now
+            next_at = self._race(now, addresses, demand)
+        if all(address == self.server for address in addresses):
+            self.is_exhausted = True
+            self.has_choice = False
+        return min(next_at, lost_at) if now < lost_at else next_at
+
+    def _timeout_s(self, demand: Demand) -> float:
+        return self._limits.timeout_s * (1 if demand.is_urgent else 2)
+
+    def _silence_s(self, demand: Demand) -> float:
+        """Returns how long a report may be overdue."""
+        return self._timeout_s(demand) * self._backoff
+
+    def _grace_s(self, report: Contact) -> float:
+        """Returns how long the server may go on reporting this fault."""
+        return self._limits.election_s if report.known_leader else 2 * self._limits.timeout_s
+
+    def _beside_s(self, demand: Demand) -> float:
+        """Returns how long an attempt may be pending before another one begins."""
+        return self._timeout_s(demand) * self._backoff if demand.is_urgent else self._limits.idle_report_s
+
+    def _rank(self, address: str) -> bytes:
+        return self._preference.rank(address)
+
+    def _wanted(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
+        """Returns the target of a move by choice; empty if none is due."""
+        wanted = self._preference.wanted(now, addresses, self._report.leader_address, population)
+        return wanted if demand.may_choose else ""
+
+    def _interval_s(self) -> float:
+        return max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
+
+    def _spread_s(self, demand: Demand) -> float:
+        """A server announces rare reports if it has many idle hubs. They lose it together, but must not come to the next one together."""
+        return 1.5 * self._lot * max(0.0, self._interval_s() - IDLE_REPORT_S) if demand.is_idle and not demand.waits else 0.0
+
+    def _back_off(self) -> None:
+        self._backoff = min(2 * self._backoff, MAX_BACKOFF)
+
+    def _report_due(self, demand: Demand) -> float:
+        announced = self.heard_at + self._interval_s()
+        return announced if demand.is_idle else max(self.heard_at + REPORT_S, min(announced, self._active_at))
+
+    def _doubt(self, now: float, demand: Demand) -> tuple[float, Reason]:
+        """When the server is in doubt, unless it recovers before, and why. A server that was behind or late first may be silent by now."""
+        silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
+        silent_at += self._silence_s(demand) + self._spread_s(demand)
+        behind_at = math.inf if self._behind_at is None else self._behind_at + self._spread_s(demand)
+        late_at = max(demand.oldest_at, self.moved_at) + self._limits.election_s
+        first = min((silent_at, Reason.SILENT), (behind_at, Reason.BEHIND), (late_at, Reason.LATE))
+        return (silent_at, Reason.SILENT) if silent_at <= now else first
+
+    def _drop(self, address: str, now: float) -> None:
+        self.attempts.pop(address, None)
+        self._tried.add(address)
+        self._used_at[address] = now
+        self._preference.lost(address, now)
+
+    def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
+        """Nothing is in doubt. Only a move by choice may be attempted."""
+        dropped: Mapping[str, Attempt] = {}
+        if self.attempts and self.state is State.DOUBTING:  # the server was slow, not dead
+            dropped, self.attempts = self.attempts, {}
+            self._back_off()
+        self.state = State.STAYING
+        if self._behind_at is not None:
+            return
+        if now > self._doubted_at + REPORT_S:
+            self._retry.reset()
+        self._tried.clear()
+        self.is_exhausted = False
+        self._round_ended_at = -math.inf
+        if now > self._doubted_at + MAX_BACKOFF * self._longest_s:
+            self._backoff = 1
+        if (attempt := self.attempts.get(self._chosen)) is None:
+            self._chosen = self._wanted(now, addresses, population, demand)
+            if self._chosen not in ("", self.server, *dropped):  # the driver must first close a stream that may have reported already
+                self.attempts[self._chosen] = Attempt(now)
+        elif attempt.is_fresh:
+            self.reason = Reason.CHOICE
+            self._move(self._chosen, now)
+        elif attempt.applied_index is not None:
+            self._drop(self._chosen, now)
+
+    def _race(self, now: float, addresses: Sequence[str], demand: Demand) -> float:
+        """There is no server, or it is in doubt. Returns the time of the next step."""
+        if winner := next((address for address, attempt in self.attempts.items() if attempt.is_fresh), ""):
+            if self.server:
+                self._back_off()
+            self._move(winner, now)
+            return now
+        if now < (next_at := self._next_attempt_at(demand)):
+            return next_at
+        self._used_at = {address: self._used_at.get(address, -math.inf) for address in addresses}
+        if untried := set(addresses) - {self.server, *self.attempts, *self._tried}:
+            address = min(untried, key=lambda each: (self._used_at[each], self._rank(each)))
+            self.attempts[address], self._used_at[address] = Attempt(now), now
+            return self._next_attempt_at(demand)
+        has_news = bool(self._tried or self.attempts.keys() - self._pending())
+        self._end_round(now)
+        return now if has_news else now + self._timeout_s(demand)
+
+    def _next_attempt_at(self, demand: Demand) -> float:
+        """After a failure, after a round in which no server was fresh, and beside an attempt that has no answer yet."""
+        timeout_s, spread_s = self._timeout_s(demand) * self._backoff, self._spread_s(demand)
+        beside = (self.attempts[address].began_at + self._beside_s(demand) for address in self._pending())
+        return max(self._pause_until + 2 * spread_s, self._round_ended_at + timeout_s + spread_s, *beside)
+
+    def _pending(self) -> list[str]:
+        return [address for address, attempt in self.attempts.items() if attempt.applied_index is None]
+
+    def _end_round(self, now: float) -> None:
+        """No server is fresh. One that lags is better than none, or than one that lags more."""
+        answers = {address: each.applied_index for address, each in self.attempts.items() if each.applied_index is not None}
+        if best := self._least_behind(answers):
+            self._move(best, now)
+        self.attempts = {address: each for address, each in self.attempts.items() if address not in answers}
+        self._tried.clear()
+        self.is_exhausted = True
+        self.has_choice = any(address != self.server for address in answers)
+        if answers:
+            self._round_ended_at = now
+            self._back_off()
+
+    def _least_behind(self, answers: Mapping[str, int]) -> str:
+        """Returns the server to move to, by the applied indexes; empty to stay."""
+        best = max(answers, key=answers.__getitem__, default="")
+        if not (best and self.server) or self.reason is Reason.SILENT:
+            return best
+        return best if self.reason is Reason.BEHIND and answers[best] > self._report.applied_index else ""
+
+    def _move(self, address: str, now: float) -> None:
+        if self.server and self.reason is not Reason.CHOICE:
+            self._drop(self.server, now)
+        is_fresh = self.attempts[address].is_fresh
+        self.is_exhausted &= not is_fresh
+        self.state, self.server = State.STAYING if is_fresh else State.DOUBTING, address
+        self.attempts = {}
+        self.is_lost = False
+        self.heard_at = self.moved_at = now
+        self._behind_at = None if is_fresh else now
+        self._tried.clear()

@@ -1,0 +1,225 @@
+"""The asyncio shell of ``failover``: has a task for each stream that it wants, and one timer."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import random
+from typing import Protocol
+
+from rostra.common.model.consistency import Contact
+from rostra.common.role_clients.catalog_stream import WatchStream
+from rostra.common.role_clients.messages import REPORT_S
+from rostra.common.rpc.status import drop_tracebacks
+from rostra.common.telemetry.logs import TRACE
+from rostra.errors import NoLeader, NoServers, NotConnected, NotServed, RostraError, Unavailable
+from rostra.views import metrics
+from rostra.views.failover.causes import Causes
+from rostra.views.failover.connection import WHY, Connection
+from rostra.views.failover.core import Demand, Failover, Reason
+from rostra.views.failover.home import Home
+from rostra.views.failover.home_failover import HomeFailover
+from rostra.views.failover.upstreams import Upstream, Upstreams
+from rostra.views.limits import HubLimits
+
+log = logging.getLogger("rostra.views")
+
+
+class Watcher(Protocol):
+    """What uses the streams."""
+
+    def demand(self, now: float) -> Demand: ...
+
+    def new_stream(self, upstream: Upstream) -> WatchStream: ...
+
+    def accept(self, upstream: Upstream, stream: WatchStream) -> None:
+        """Raises if the server, which has said Hello, must not be used."""
+        ...
+
+    async def first_report(self, stream: WatchStream) -> Contact:
+        """Returns the report by which an attempt is judged. Raises if the stream fails."""
+        ...
+
+    async def serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
+        """Uses the stream until it fails or is cancelled. ``report`` is its first event."""
+        ...
+
+    def connection_changed(self) -> None: ...
+
+
+async def receive_report(stream: WatchStream) -> Contact:
+    """Returns the first event of a stream, which is a report."""
+    if not isinstance(report := await stream.receive(), Contact):
+        raise Unavailable("the server began without a report")
+    return report
+
+
+class FailoverDriver:
+    """``connection`` is None while no server can be counted on, which has been so since ``lost_at`` (None: there never was one)."""
+
+    def __init__(self, upstreams: Upstreams, watcher: Watcher, limits: HubLimits, rng: random.Random, home: Home | None = None) -> None:
+        self.failover = Failover(limits, rng) if home is None else HomeFailover(limits, rng, home.upstream.address)
+        self._home = home
+        self.causes = Causes()
+        self.connection: Connection | None = None
+        self.lost_at: float | None = None
+        self.reconnects = 0
+        self.stream_errors: type[Exception] = RostraError
+        """The errors that end only one stream. Any other one ends ``run``."""
+        self._is_alarmed = False
+        """Whether the next message of the server may change a decision."""
+        self._upstreams = upstreams
+        self._watcher = watcher
+        self._tick_s, self._is_ticking = limits.timeout_s / 2, False
+        self._due = asyncio.Event()
+        self._due_at = 0.0
+        self._connected = asyncio.Event()
+        self._last_error = ""
+        self._streams: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
+        """The task for each server, and the event that lets it use its stream."""
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._one_at_a_time = asyncio.Lock()
+        self._served: tuple[Upstream, WatchStream] | None = None
+
+    def wake(self) -> None:
+        """Asks for a step, because something has happened."""
+        self._due_at = min(self._due_at, asyncio.get_running_loop().time())
+        self._due.set()
+
+    def heard(self, now: float) -> None:
+        """Takes note of any message of the server."""
+        self.failover.heard(now)
+        if self._is_alarmed:
+            self.wake()
+
+    def reported(self, report: Contact, now: float) -> None:
+        """Takes a report of the server."""
+        if self.failover.reported(report, now):
+            self.wake()
+
+    def step_soon(self) -> None:
+        """Most requests are answered before this step, so a stream of them costs only a few steps."""
+        if not self._is_ticking:
+            self._is_ticking = True
+            asyncio.get_running_loop().call_later(self._tick_s, self.wake)
+
+    async def connected(self) -> Connection:
+        while self.connection is None:
+            await self._connected.wait()
+        return self.connection
+
+    def error(self) -> RostraError:
+        """Why there is no connection."""
+        addresses = [candidate.address for candidate in self._upstreams.candidates()]
+        return self.causes.error(addresses) if addresses else NoServers(self._upstreams.sought())
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        loop = asyncio.get_running_loop()
+        try:
+            while True:
+                self._due.clear()
+                self.failover.delayed(self._due_at, loop.time())
+                self._due_at = self._step(loop.time()) + 0.001  # a timer may be early by the clock's resolution
+                timer = loop.call_at(self._due_at, self._due.set)
+                await self._due.wait()
+                timer.cancel()
+        finally:
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _step(self, now: float) -> float:
+        failover, demand = self.failover, self._watcher.demand(now)
+        candidates = {candidate.address: candidate for candidate in self._upstreams.candidates()}
+        next_at = failover.step(now, tuple(candidates), self._upstreams.population(), demand)
+        for task in [task for task in self._tasks if task.done()]:
+            self._tasks.remove(task)
+            if not task.cancelled():
+                task.result()  # a fault of this program ends the hub
+        for address in self._streams.keys() - {failover.server, *failover.attempts}:
+            self._streams.pop(address)[0].cancel()
+        for address in failover.attempts.keys() - self._streams.keys():
+            task = asyncio.create_task(self._attempt(candidates[address], chosen := asyncio.Event()), name="views: watch stream")
+            task.add_done_callback(lambda _: self.wake())
+            self._tasks.add(task)
+            self._streams[address] = (task, chosen)
+            self.causes.begin(address)
+        if failover.server:
+            self._streams[failover.server][1].set()
+        if self._served is not None and self._served[0].address == failover.server and failover.is_lost != (self.connection is None):
+            self._connect(None if failover.is_lost else self._served, Reason.SILENT)
+        self._is_alarmed = bool(failover.attempts) or failover.is_lost
+        # Gossip does not wake this driver, nor does a request that goes on waiting.
+        self._is_ticking = demand.is_urgent or not candidates
+        return min(next_at, now + (self._tick_s if self._is_ticking else math.inf if demand.is_idle else REPORT_S))
+
+    async def _attempt(self, upstream: Upstream, chosen: asyncio.Event) -> None:
+        """Opens a stream, waits until its server is chosen, and lets the watcher use it."""
+        address = upstream.address
+        try:
+            async with self._watcher.new_stream(upstream) as stream:
+                self._watcher.accept(upstream, stream)
+                report = await self._watcher.first_report(stream)
+                if report.hindrance or not report.known_leader:
+                    self.causes.note(address, NotServed(report.hindrance) if report.hindrance else NoLeader())
+                self.failover.answered(address, report)
+                if self._home is not None and upstream is self._home.upstream:
+                    self._home.has_answered, self._home.node = True, stream.server.name
+                self.wake()
+                await chosen.wait()
+                async with self._one_at_a_time:
+                    await self._serve(upstream, stream, report)
+        except self.stream_errors as failure:
+            drop_tracebacks(failure)  # they hold the call, and gRPC neither pings nor closes its connection while that exists
+            error = failure if isinstance(failure, RostraError) else Unavailable(f"malformed response ({type(failure).__name__})")
+            if self._streams.get(address) == (asyncio.current_task(), chosen):
+                del self._streams[address]
+                self.failover.failed(address, asyncio.get_running_loop().time())
+                # Only the first failure is logged at INFO, because further attempts follow too quickly to report each one to an operator.
+                is_new, self._last_error = str(error) != self._last_error, str(error)
+                quiet = logging.DEBUG if is_new else TRACE
+                level, event = (logging.INFO, "catalog lost") if chosen.is_set() else (quiet, "catalog not reached")
+                self._count_loss(level, event, {"upstream": address, "error": str(error)})
+                refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
+                self.causes.note(address, NotConnected(address, refusal) if refusal and isinstance(error, NotConnected) else error)
+
+    async def _serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
+        log.info("catalog found", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})
+        self._served = (upstream, stream)
+        if self._home is not None:
+            self._home.use(upstream, self.failover.reason)
+        self._connect(self._served, Reason.ENDED)
+        reason = Reason.ENDED
+        try:
+            await self._watcher.serve(upstream, stream, report)
+        except asyncio.CancelledError:
+            if self.failover.server not in ("", upstream.address):
+                reason = self.failover.reason
+                metrics.MOVES.labels(reason.name.lower()).inc()
+                self._count_loss(logging.INFO, "catalog left", {"upstream": upstream.address, "reason": WHY[reason]})
+            raise
+        finally:
+            self._served = None
+            self._connect(None, reason)
+
+    def _connect(self, served: tuple[Upstream, WatchStream] | None, reason: Reason) -> None:
+        """Begins a connection, or ends the present one for that reason."""
+        if served is not None:
+            self.connection, self.lost_at = Connection(served[0], served[1].watch_id, served[1].server), None
+            self._connected.set()
+        elif self.connection is not None:
+            if reason is Reason.SILENT:
+                self.causes.note(self.connection.upstream.address, Unavailable(WHY[reason]))
+            if self._served is not None:
+                log.info("catalog lost", extra={"upstream": self.connection.upstream.address, "error": WHY[reason]})
+            self.connection.end(reason)
+            self.connection, self.lost_at = None, asyncio.get_running_loop().time()
+            self._connected.clear()
+        self._watcher.connection_changed()
+
+    def _count_loss(self, level: int, event: str, about: dict[str, str]) -> None:
+        log.log(level, event, extra=about)
+        metrics.RECONNECTS.labels("watch").inc()
+        self.reconnects += 1

@@ -1,0 +1,79 @@
+"""The failover of a server's separate dns, gateway or local (docs/design/failover.md#a-servers-own-services). Pure."""
+
+from __future__ import annotations
+
+import math
+import random
+from collections.abc import Mapping, Sequence
+
+from rostra.common.model.consistency import Contact
+from rostra.common.role_clients.messages import REPORT_S
+from rostra.views.failover.core import Attempt, Demand, Failover, Reason, State
+from rostra.views.limits import HubLimits
+
+
+class HomeFailover(Failover):
+    """Uses the catalog at ``home`` whenever it is fresh. It leaves later than a client, because a move ends the streams of applications.
+    It searches faster, because a cluster has too few such processes to overload a server."""
+
+    def __init__(self, limits: HubLimits, rng: random.Random, home: str) -> None:
+        super().__init__(limits, rng)
+        self._home = home
+        self._needed_index = 0
+        """The applied index of ``server`` when the last attempt to return began."""
+
+    def answered(self, address: str, report: Contact) -> None:
+        super().answered(address, report)
+        is_return = self.state is State.STAYING and report.leader_address == self._report.leader_address
+        if is_return and report.applied_index < self._needed_index:  # a restarted catalog knows the leader before it has loaded the log
+            self.attempts[address].is_fresh = False
+
+    def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
+        next_at = super().step(now, addresses, population, demand)
+        # A firewall may drop the packets to the other servers, so neither cached responses nor a restarted catalog wait for them.
+        self.is_exhausted, self.has_choice = True, False
+        if self._home in (self.server, *self.attempts):
+            return next_at
+        if self.server:
+            return min(next_at, now + REPORT_S)
+        if now < self._pause_until:
+            return min(next_at, self._pause_until)
+        self.attempts[self._home] = Attempt(now)
+        return next_at
+
+    def _silence_s(self, demand: Demand) -> float:
+        return self._limits.election_s
+
+    def _grace_s(self, report: Contact) -> float:
+        """Waits less after a rare report, because the fault may be seconds old. Only the loss of the leader is reported immediately."""
+        return 1.5 * REPORT_S if report.next_within_ms and report.known_leader else self._limits.election_s
+
+    def _beside_s(self, demand: Demand) -> float:
+        return self._timeout_s(demand)
+
+    def _back_off(self) -> None:
+        pass
+
+    def _rank(self, address: str) -> bytes:
+        return b"" if address == self._home else super()._rank(address)
+
+    def _doubt(self, now: float, demand: Demand) -> tuple[float, Reason]:
+        """Returns the most serious reason, because all three have the same timeout."""
+        doubt_at, reason = super()._doubt(now, demand)
+        if self.is_lost:
+            return doubt_at, Reason.SILENT
+        return doubt_at, reason if self._behind_at is None else max(reason, Reason.BEHIND)
+
+    def _wanted(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
+        """Waits longer after a late response, because no report shows when that fault is over."""
+        pause_s = self._limits.rebalance_s if self.reason is Reason.LATE else REPORT_S
+        self._needed_index = self._report.applied_index
+        return self._home if now >= self._used_at.get(self._home, -math.inf) + pause_s else ""
+
+    def _least_behind(self, answers: Mapping[str, int]) -> str:
+        """Prefers the server's own copy during a loss of quorum, when operators save and compare the copies."""
+        if self.server == self._home and self.reason is not Reason.SILENT:
+            return ""
+        if self._home in answers and (not self.server or answers[self._home] >= self._report.applied_index):
+            return self._home
+        return super()._least_behind(answers)

@@ -1,0 +1,110 @@
+"""Reads of one service or node that wait for the server without a task or a timer of their own.
+
+The usual read is answered within milliseconds. Any other one goes on in a task, which has the time limits and the kept answers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+from msgspec import Struct
+
+from rostra.common.model.consistency import Consistency
+from rostra.errors import RostraError
+from rostra.views.barriers import Barrier
+from rostra.views.reader import Reading, Tell
+from rostra.views.streams.watch_driver import WatchDriver
+from rostra.views.subscriptions.subscription import TopicSubscription
+
+LATE_S: Final = 0.125
+"""A question goes on in a task after one to two times this. That is before the shortest time limit of a read."""
+
+
+class Question(Struct, eq=False):
+    """A read that waits for ``asked``, and pins it. ``since`` is the position before it was asked, and ``began`` the time.
+    ``barrier`` was reached before; None: the read is stale, or the question carries its consistency.
+    ``timeout_s`` limits a read that is not stale."""
+
+    asked: TopicSubscription
+    consistency: Consistency
+    barrier: Barrier | None
+    tell: Tell
+    since: int
+    began: float
+    timeout_s: float
+
+
+class Questions:
+    """``reading_of`` returns the reading for a question that the server has answered; None if that is not fresh enough. ``go_on`` is the
+    rest of the read."""
+
+    def __init__(
+        self,
+        driver: WatchDriver,
+        reading_of: Callable[[Question], Reading | None],
+        go_on: Callable[[Question], Coroutine[Any, Any, Reading]],
+    ) -> None:
+        self._driver = driver
+        self._reading_of = reading_of
+        self._go_on = go_on
+        self._waiting: dict[asyncio.Future[None], Question] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self.is_stopped = False
+
+    def add(self, question: Question) -> None:
+        coming = self._driver.coming(question.asked)
+        question.asked.pins += 1
+        self._waiting[coming] = question
+        coming.add_done_callback(self._answered)
+        if self._timer is None:
+            self._timer = coming.get_loop().call_later(LATE_S, self._hand_over_late)
+
+    def stop(self) -> None:
+        """The driver has refused all reads by now. Those that have a task end with that error."""
+        self.is_stopped = True
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _answered(self, coming: asyncio.Future[None]) -> None:
+        question = self._waiting.pop(coming)
+        try:
+            coming.result()
+            reading = self._reading_of(question)
+        except RostraError as error:
+            self._end(question, error)
+            return
+        if reading is None:
+            self._hand_over(question)
+        else:
+            self._end(question, reading)
+
+    def _hand_over_late(self) -> None:
+        loop = asyncio.get_running_loop()
+        latest = loop.time() - LATE_S
+        for coming in [each for each, question in self._waiting.items() if question.began <= latest and not each.done()]:
+            question = self._waiting.pop(coming)
+            self._driver.forget_coming(question.asked, coming)
+            self._hand_over(question)
+        self._timer = loop.call_later(LATE_S, self._hand_over_late) if self._waiting else None
+
+    def _hand_over(self, question: Question) -> None:
+        task = asyncio.create_task(self._finish(question), name="views: late question")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _finish(self, question: Question) -> None:
+        outcome: Reading | RostraError | None = None
+        try:
+            outcome = await self._go_on(question)
+        except RostraError as error:
+            outcome = error
+        finally:  # after a defect the caller reads again, and reports it
+            self._end(question, outcome)
+
+    def _end(self, question: Question, outcome: Reading | RostraError | None) -> None:
+        question.asked.pins -= 1
+        self._driver.subscriptions.give_up(question.asked)
+        question.tell(outcome)

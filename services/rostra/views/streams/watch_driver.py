@@ -1,0 +1,591 @@
+"""The hub's Watch stream: passes its events to the subscriptions, and sends subscriptions and barriers.
+
+``subscriptions`` and ``barriers`` make the decisions, and ``failover`` chooses the server; this module has the tasks, timers and futures.
+All changes between two awaits are atomic, so a reader never sees a part of an event.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+import math
+import random
+import time
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from typing import Any
+
+from msgspec.structs import replace
+
+from rostra.common.hints import HintReader, Mark, read_scope
+from rostra.common.loop.gathering import ReturningClients
+from rostra.common.loop.until_first_ends import run_until_first_ends
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.history import Relation
+from rostra.common.model.servers import Datacenter
+from rostra.common.model.topics import NAMED, Topic
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchProgress, WatchStream
+from rostra.common.role_clients.messages import (
+    REPORT_S,
+    UNASKED,
+    BarrierAnswer,
+    Delta,
+    Ended,
+    KeptNotice,
+    Pace,
+    Receipt,
+    Resumed,
+    SnapshotPart,
+    WatchEvent,
+    WatchRequest,
+)
+from rostra.common.role_clients.streams import GROUP_MESSAGES
+from rostra.common.role_clients.token_messages import TokenStates
+from rostra.common.telemetry.clock_check import CLIENT_PATIENCE_S, ClockCheck
+from rostra.errors import NoLeader, NotReady, NotServed, PermissionDenied, Resync, RostraError
+from rostra.views import metrics
+from rostra.views.access.token_watch import TokenWatch
+from rostra.views.applied_index import AppliedIndex
+from rostra.views.barriers import Barrier, Barriers
+from rostra.views.failover.core import Demand
+from rostra.views.failover.driver import FailoverDriver, receive_report
+from rostra.views.failover.home import Home
+from rostra.views.failover.upstreams import Upstream, Upstreams
+from rostra.views.limits import HubLimits
+from rostra.views.streams.activity import Activity
+from rostra.views.streams.writes import Writes
+from rostra.views.subscriptions.subscription import TopicSubscription
+from rostra.views.subscriptions.table import Subscriptions
+
+log = logging.getLogger("rostra.views")
+
+
+class WatchDriver:
+    """``connect`` creates the client for an upstream. ``applied`` is the log index that the views have reached. ``upstream`` is the address
+    of the server; empty while none can be counted on."""
+
+    def __init__(
+        self,
+        upstreams: Upstreams,
+        connect: Callable[[Upstream], CatalogStreamClient],
+        *,
+        hold_s: float,
+        limits: HubLimits,
+        rng: random.Random,
+        hint: HintReader | None,
+        home: Home | None,
+    ) -> None:
+        self._connect = connect
+        self._hold_s = hold_s
+        self._limits = limits
+        positions = itertools.count(1)  # the order of events on all streams, see Subscriptions.covers
+        self.subscriptions = Subscriptions(
+            positions, max_topics=limits.max_topics, idle_s=limits.idle_s, kept_bytes=limits.kept_bytes, view_bytes=limits.view_bytes
+        )
+        self.subscriptions.clock = lambda: self._loop.time()
+        self._confirmations = self.subscriptions.confirmations
+        self.tokens = TokenWatch(self, self.subscriptions.history, hold_s)
+        self.barriers: Barriers[asyncio.Future[Barrier]] = Barriers(positions, rng, hold_s, lambda: self._loop.create_future())
+        self._returning = ReturningClients(lambda: self.barriers.unsent)
+        self.upstream = ""
+        self.applied = AppliedIndex()
+        self.ready = False
+        """Whether a server has reported its freshness, so that stale reads get an answer."""
+        self.fresh_until = math.inf
+        """Until when the last confirmation of a server counts that the views are up to date. Infinite before ``run``."""
+        self._stream: WatchStream | None = None
+        self._tallies = {each: metrics.BarrierTally(each.name.lower()) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
+        self.driver = FailoverDriver(upstreams, self, limits, rng, home)
+        self._failover = self.driver.failover
+        self.activity = Activity(limits.idle_after_s, self._activity_changed)
+        self.writes: Writes[Any, Any] = Writes(limits.max_pending_writes)
+        """The pending writes, which wait for the same server."""
+        self._waiting_at = math.inf
+        self._pace_ms = 0
+        """The interval that the server of the stream was last asked for."""
+        self._reported_at = 0.0
+        self.on_loss: Callable[[], None] = lambda: None
+        """Called when the server is lost or left."""
+        self.on_other_log: Callable[[], None] = lambda: None
+        """Called when the views were dropped, because they are not of the log that the servers have."""
+        self.on_hello: Callable[[str, WatchStream], None] = lambda address, stream: None
+        """Raises if a stream must not be used."""
+        self.on_open: Callable[[WatchStream], None] = lambda stream: None
+        """Called before a stream is used."""
+        self.on_datacenters: Callable[[Sequence[Datacenter] | None], None] = lambda datacenters: None
+        """Called at each report."""
+        self.check_cluster: Callable[[Upstream, str], None] = lambda upstream, cluster_id: None
+        """Raises if a stream to this cluster must not be used, or no longer."""
+        self._loading: Topic | None = None
+        """The last topic that came in several parts since a barrier was reached. Only a server of version 0.2 waits for it."""
+        self._contact = Contact()
+        self._clock_check = ClockCheck(CLIENT_PATIENCE_S)
+        self._to_send = asyncio.Event()
+        self._receipts: list[Receipt] = []
+        self._progress: dict[int, WatchProgress] = {}
+        """Progress that has overtaken messages of the stream, by the number of the last of them."""
+        self._expiry: asyncio.TimerHandle | None = None
+        self._coming: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
+        self._stopped = False
+        self._hint = hint
+        self._sent_mark: Mark | None = None
+        """The read index of consensus before the last default barrier was sent."""
+        self._reusable: tuple[Mark, Barrier] | None = None
+        """The last default barrier that was reached. It serves every read while the index is the same."""
+
+    @cached_property
+    def _loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
+
+    @property
+    def is_near(self) -> bool:
+        """Whether the server is in this process. ``applied`` then follows the stream without barriers."""
+        return self._stream is not None and self._stream.is_near
+
+    @property
+    def contact(self) -> Contact:
+        """The server's last report. Without a server, no leader is known, and the age of the last contact grows. A rare report is shown
+        with its age."""
+        contact, failover = self._contact, self._failover
+        if self.upstream and not contact.next_within_ms:
+            return contact
+        age_s = self._loop.time() - self._reported_at if self.ready else 0.0
+        aged = replace(contact, last_contact_ms=contact.last_contact_ms + round(age_s * 1000))
+        if not failover.server or failover.is_lost:
+            return replace(aged, known_leader=False)
+        return aged if contact.next_within_ms and age_s > REPORT_S else contact
+
+    def need(self) -> None:
+        """Takes note that a request, or the agent itself, is going to wait for the server."""
+        self.activity.use()
+        self.driver.step_soon()
+
+    def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
+        """Implements ``BarrierReader.barrier``."""
+        if self._stopped:
+            raise NotReady("the views have stopped")
+        metrics.count_request()
+        self.need()
+        if self.barriers.leaderless:
+            metrics.CLIENT.count("client.rpc.failed")
+            raise self.no_leader_error()
+        return self._join(consistency)
+
+    def _join(self, consistency: Consistency) -> asyncio.Future[Barrier]:
+        now = self._loop.time()
+        future = self.barriers.join(consistency, now)
+        if not self.barriers.in_flight(consistency):
+            self._to_send.set()
+        if self._expiry is None:
+            self._expiry = self._loop.call_at(now + self._hold_s, self._expire)
+        return future
+
+    def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
+        """Implements ``BarrierReader.barrier_at_once``."""
+        # A barrier sent before the lists are live would not cover them. One of a server behind the views may have to end the stream.
+        if self._stream is None or not self.subscriptions.lists_live or self.subscriptions.history.awaited or self.tokens.renewing:
+            return None
+        barrier = self.barriers.at_once(consistency, self._stream.reach)
+        if barrier is not None:
+            metrics.count_request()
+            self._count(consistency, requests)
+            self._fresh(barrier.index)
+        elif consistency is Consistency.DEFAULT and self._reusable is not None and self._reusable[0] == self.read_hint():
+            barrier = self._reusable[1]
+            self._tallies[consistency].saved_reads += requests
+            self._fresh(barrier.index)
+        return barrier
+
+    def read_hint(self) -> Mark | None:
+        """Returns the read index that consensus publishes on this host."""
+        return None if self._hint is None else self._hint.mark(read_scope(self.subscriptions.cluster_id, self._contact.consensus_process))
+
+    @property
+    def answers_fresh(self) -> bool:
+        """Whether a question can do without a barrier. Only barriers wait for a leader, and notice a log that was put back."""
+        if not self.subscriptions.fresh_answers or self._stream is None or self.subscriptions.history.awaited:
+            return False
+        return self._contact.known_leader and not (self._contact.hindrance or self.barriers.leaderless or self.tokens.renewing)
+
+    def count_fresh_answer(self, consistency: Consistency) -> None:
+        """Takes note of a read whose question was its barrier."""
+        metrics.count_request()
+        self._count(consistency, 1)
+        self._fresh(0)
+
+    def update_applied(self) -> None:
+        """Sets ``applied`` to the index that the server has applied, if the server is in this process and the views have everything that it
+        sent."""
+        if self._stream is not None and self.subscriptions.lists_live and not self.subscriptions.has_requests:
+            self._advance_applied(self._stream.reach(Consistency.STALE))
+
+    def take_progress(self, watch_id: int, progress: WatchProgress) -> None:
+        """Takes what came with the results of writes, in place of a message on the Watch stream with this ID."""
+        stream = self._stream
+        if stream is None or stream.watch_id != watch_id:
+            return
+        if stream.received < progress.sent:
+            self._progress[progress.sent] = progress
+            return
+        self.driver.heard(self._loop.time())
+        if stream.place.index < progress.place.index:
+            stream.place = progress.place
+            self.subscriptions.history.reached(stream.place)
+        self._answered(BarrierAnswer(UNASKED, progress.index))
+
+    async def live(self, subscription: TopicSubscription) -> None:
+        """Waits until a topic is live on a stream, or its question is answered. The caller has pinned the topic.
+        Raises the server's error if the server refuses it."""
+        future = self.coming(subscription)
+        try:
+            await future
+        finally:
+            self.forget_coming(subscription, future)
+
+    def coming(self, subscription: TopicSubscription) -> asyncio.Future[None]:
+        """``live`` as a future. A caller that ceases to wait for it must call ``forget_coming``."""
+        self.need()
+        self._to_send.set()
+        if self._stopped:
+            raise NotReady("the views have stopped")
+        future = self._loop.create_future()
+        if subscription.live_at is None:
+            self._coming.setdefault(subscription, set()).add(future)
+        else:
+            future.set_result(None)
+        return future
+
+    def forget_coming(self, subscription: TopicSubscription, future: asyncio.Future[None]) -> None:
+        if (waiting := self._coming.get(subscription)) is not None:
+            waiting.discard(future)
+            if not waiting:
+                del self._coming[subscription]
+
+    def _probe(self) -> None:
+        """Sends a barrier for no request."""
+        if self._stream is not None and not (self.barriers.leaderless or self.barriers.in_flight(Consistency.DEFAULT)):
+            self._join(Consistency.DEFAULT)
+
+    def wake(self) -> None:
+        """Wakes the sender, because there may be something to send."""
+        self._to_send.set()
+
+    def no_leader_error(self) -> RostraError:
+        """Returns the error for a request that no catalog has served in time. It names the cause."""
+        if not self.upstream:
+            return self.driver.error()
+        if self._contact.hindrance:
+            return NotServed(self._contact.hindrance)
+        if not self._contact.known_leader:
+            return NoLeader()
+        if self._loading is not None:  # without its name, which the token of the request may not know
+            return NotServed(f"this agent is still receiving a large watched topic ({self._loading.kind.name.lower()}) from its server")
+        return NotServed("the leader did not answer in time")
+
+    async def run(self) -> None:
+        """Keeps a stream open until cancelled. Then all waiting requests fail."""
+        self.fresh_until = self._loop.time()
+        try:
+            await self.driver.run()
+        finally:
+            self._clock_check.end()
+            self._stop()
+
+    def demand(self, now: float) -> Demand:
+        """Called at each step of the failover."""
+        depth, asked_at, deadline = self.barriers.depth, self.barriers.asked_at, self.barriers.deadline
+        waits = bool(depth or self._coming or len(self.writes) or self.tokens.is_asking)
+        self.activity.tick(now, is_busy=waits)
+        self._waiting_at = min(self._waiting_at, self.writes.oldest_at, now) if waits else math.inf
+        if now - max(self._waiting_at, self._failover.heard_at) > self._limits.timeout_s / 4 and not (depth or self.activity.is_idle):
+            self._probe()  # a server reports often only while a barrier is pending
+        metrics.QUEUE_DEPTH.labels("barriers").set(depth)
+        metrics.QUEUE_DEPTH.labels("writes").set(len(self.writes))
+        for tally in self._tallies.values():
+            tally.show()
+        oldest_at = self.writes.oldest_at
+        if not self.subscriptions.lists_live:  # barriers are not sent yet, but the server is sending
+            asked_at = self._failover.moved_at if depth else None
+        elif deadline is not None:
+            oldest_at = min(oldest_at, deadline - self._hold_s)
+        return Demand(
+            is_idle=self.activity.is_idle,
+            waits=waits,
+            asked_at=math.inf if asked_at is None else asked_at,
+            oldest_at=oldest_at,
+            may_choose=len(self.subscriptions) <= self._limits.max_topics,
+        )
+
+    def new_stream(self, upstream: Upstream) -> WatchStream:
+        client = self._connect(upstream)
+        return client.watch(self.subscriptions.history.place, receipts=True, may_wait=not client.is_near)
+
+    def accept(self, upstream: Upstream, stream: WatchStream) -> None:
+        self.check_cluster(upstream, stream.cluster_id)
+        self.on_hello(upstream.address, stream)
+
+    async def first_report(self, stream: WatchStream) -> Contact:
+        return await receive_report(stream)
+
+    def connection_changed(self) -> None:
+        connection = self.driver.connection
+        self.upstream = connection.upstream.address if connection is not None else ""
+        if connection is None:
+            self.on_loss()
+        else:
+            self.tokens.server_found()
+
+    async def serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
+        try:
+            self._open(stream, upstream)
+            self._contact = replace(report, caught_up=report.caught_up or self._contact.caught_up)
+            await run_until_first_ends(views_watch_receiver=self._receive(stream, upstream, report), views_watch_sender=self._send(stream))
+        finally:
+            self._close()
+
+    def _open(self, stream: WatchStream, upstream: Upstream) -> None:
+        self.on_open(stream)
+        is_same_cluster = stream.cluster_id == self.subscriptions.cluster_id
+        if not is_same_cluster or stream.relation is Relation.OTHER:
+            self._drop_views(upstream.address, was_put_back=is_same_cluster)
+        self.subscriptions.fresh_answers = stream.fresh_answers
+        self.subscriptions.finds_addresses = stream.finds_addresses
+        self.subscriptions.marks_merged_deltas = stream.marks_merged_deltas
+        self.subscriptions.open(stream.cluster_id, stream.relation, tells_changes=stream.tells_changes)
+        self.subscriptions.takes_questions = stream.batches
+        self.tokens.open(as_topics=not stream.watches_tokens)
+        if not stream.batches:
+            self.subscriptions.widen()
+            self.settle()
+        self._stream, self._pace_ms = stream, 0
+        self._to_send.set()
+
+    def _drop_views(self, address: str, *, was_put_back: bool) -> None:
+        if was_put_back:
+            about = {"upstream": address, "seen_index": self.subscriptions.history.place.index}
+            log.warning("the log of the servers was put back: dropping all views and rights", extra=about)
+        elif self.subscriptions.cluster_id:
+            about = {"upstream": address, "was": self.subscriptions.cluster_id}
+            log.warning("the servers are of another cluster: dropping all views and rights", extra=about)
+        self.subscriptions.forget()
+        self.on_other_log()
+
+    def _close(self) -> None:
+        self._stream, self._loading = None, None
+        self._sent_mark = self._reusable = None
+        self._receipts.clear()
+        self._progress.clear()
+        self.applied.restart(0)  # the next writes may get their indexes from another log
+        self.subscriptions.close()
+        self.tokens.close()
+        self.barriers.lost()
+
+    def _stop(self) -> None:
+        self._stopped = True
+        if self._expiry is not None:
+            self._expiry.cancel()
+        for barrier in self.barriers.give_up():
+            _refuse(barrier, NotReady("the views have stopped"))
+        for subscription in tuple(self._coming):
+            self._refuse_coming(subscription, NotReady("the views have stopped"))
+
+    async def _send(self, stream: WatchStream) -> None:
+        while True:
+            self._to_send.clear()
+            await self._send_tokens(stream)
+            requests: list[WatchRequest] = list(itertools.islice(iter(self.subscriptions.take, None), GROUP_MESSAGES))
+            if self._confirmations.has_requests:
+                requests += self._confirmations.take(self.subscriptions.history.name)
+            requests += self._receipts
+            self._receipts.clear()
+            if (pace := self._take_pace(stream)) is not None:
+                requests.append(pace)
+            may_follow = self.subscriptions.lists_live and not self.subscriptions.has_requests
+            if may_follow and (closed := self.barriers.take(self._loop.time())):
+                barrier, served = closed
+                self._count(barrier.consistency, served)
+                if barrier.consistency is Consistency.DEFAULT:
+                    self._sent_mark = self.read_hint()
+                if not self.tokens.renewing and (index := stream.reach(barrier.consistency)):
+                    self._answered(BarrierAnswer(barrier.number, index, None))
+                else:
+                    requests.append(barrier)
+                self._to_send.set()  # the other consistency may be due too
+            if requests:
+                await stream.send(*requests)
+            else:
+                await self._to_send.wait()
+                if not stream.is_near:
+                    await self._returning.wait()
+
+    async def _send_tokens(self, stream: WatchStream) -> None:
+        """Tokens of an earlier stream go before any barrier, because they may have changed. New ones take turns with the other requests."""
+        while (request := self.tokens.take()) is not None:
+            await stream.send_tokens(request)
+            if not self.tokens.renewing:
+                self._to_send.set()
+                return
+
+    def _activity_changed(self) -> None:
+        self._to_send.set()
+        if not self.activity.is_idle:
+            self._failover.woke(self._loop.time())
+            self.driver.wake()
+
+    def _take_pace(self, stream: WatchStream) -> Pace | None:
+        """Returns the message that tells the server whether the hub is idle, if one is due."""
+        crosses_network = stream.is_forwarded or not stream.is_near
+        wanted_ms = round(self._limits.idle_report_s * 1000) if self.activity.is_idle and crosses_network else 0
+        told_ms, self._pace_ms = self._pace_ms, wanted_ms
+        return Pace(wanted_ms) if wanted_ms != told_ms else None
+
+    def _reported(self, stream: WatchStream, upstream: Upstream, contact: Contact) -> None:
+        self.check_cluster(upstream, stream.cluster_id)
+        self.on_datacenters(stream.datacenters)
+        # A busy server is often behind for a moment. That is no fault while it goes on applying the log.
+        if (replace(contact, hindrance="") if contact.applied_index > self._contact.applied_index else contact).is_sound:
+            self.fresh_until = self._loop.time() + max(REPORT_S, contact.next_within_ms / 1000)
+        # A server does not report the barriers that it answered at once. The views never go back, so what they reached stays.
+        self._contact = replace(contact, caught_up=True) if self._contact.caught_up and not contact.caught_up else contact
+        self._reported_at, self.ready = self._loop.time(), True
+        self._clock_check.compare(time.time() - contact.clock_ms / 1000 if contact.clock_ms else 0.0, self._reported_at)
+        self.driver.reported(contact, self._reported_at)
+        if contact.known_leader:
+            self.barriers.leader_seen()
+            if self.subscriptions.history.awaited:
+                self._probe()  # the answer tells whether the server lags, or its log was put back
+
+    async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
+        while True:
+            self.driver.heard(now := self._loop.time())
+            self.subscriptions.history.reached(stream.place)
+            if not self.subscriptions.history.awaited:
+                self._confirmations.heard_at = now
+            if isinstance(event, Contact):
+                self._reported(stream, upstream, event)
+            else:
+                self._take(event)
+            self.settle()
+            if (progress := self._progress.pop(stream.received, None)) is not None:
+                self.take_progress(stream.watch_id, progress)
+            if stream.is_near and len(self.applied):
+                self.update_applied()
+            event = await stream.receive()
+
+    def _take(self, event: Delta | BarrierAnswer | SnapshotPart | Resumed | TokenStates | Ended | KeptNotice) -> None:
+        match event:
+            case Delta():
+                self._came_live(self.subscriptions.delta(event))
+            case BarrierAnswer():
+                self._answered(event)
+            case SnapshotPart():
+                if event.receipt:
+                    self._receipts.append(Receipt(event.receipt))
+                    self._to_send.set()
+                if event.more and not self.subscriptions.takes_questions:
+                    self._loading = self.subscriptions.topic_of(event.subscription)
+                elif not (event.more or event.once):
+                    metrics.TOPICS_CAME_LIVE.labels("snapshot").inc()
+                self._came_live(self.subscriptions.snapshot(event))
+            case Resumed():
+                if not event.once:
+                    metrics.TOPICS_CAME_LIVE.labels("resumed").inc()
+                self._came_live(self.subscriptions.resumed(event))
+            case TokenStates():
+                self.tokens.told(event)
+            case Ended():
+                self._ended(event)
+            case KeptNotice():
+                self.subscriptions.notice(event)
+
+    def settle(self) -> None:
+        """Does what the last call of ``subscriptions`` has left for the driver."""
+        subscriptions = self.subscriptions
+        if subscriptions.has_requests or self._confirmations.has_requests:
+            self._to_send.set()
+        while subscriptions.settled:
+            self._came_live(subscriptions.settled.popleft())
+        while subscriptions.dropped:
+            dropped = subscriptions.dropped.popleft()
+            self._refuse_coming(dropped, dropped.refusal or PermissionDenied("Permission denied: the rights of the token have changed"))
+
+    def _came_live(self, subscription: TopicSubscription | None) -> None:
+        if subscription is None:
+            return
+        if subscription.topic.kind not in NAMED:  # barriers may have waited for it
+            self._to_send.set()
+        else:  # its readers may wait, although a kept view has not changed
+            subscription.view.announce()
+        for coming in self._coming.pop(subscription, ()):
+            if not coming.done():
+                coming.set_result(None)
+
+    def _ended(self, event: Ended) -> None:
+        subscription = self.subscriptions.ended(event)
+        if subscription is not None:
+            self._refuse_coming(subscription, event.error)
+            self._to_send.set()
+
+    def _refuse_coming(self, subscription: TopicSubscription, error: RostraError) -> None:
+        for coming in self._coming.pop(subscription, ()):
+            _refuse(coming, error)
+
+    def _answered(self, answer: BarrierAnswer) -> None:
+        if answer.error is not None:
+            delay_s = self.barriers.failed(answer.number, self._loop.time())
+            self._loop.call_later(delay_s + 0.001, self._to_send.set)  # a timer may be early by the clock's resolution
+            return
+        if answer.number != UNASKED and self.subscriptions.history.is_lost(answer.index):
+            self._drop_views(self.upstream, was_put_back=True)
+            raise Resync("the log ends before the views")
+        if answer.number != UNASKED:
+            self.subscriptions.history.awaited = 0  # the server has got so far, even if it names no places
+        waiting = self.barriers.depth
+        reached = self.barriers.reached(answer.number, answer.index)
+        self._fresh(answer.index)
+        if reached is not None:
+            barrier, futures = reached
+            if barrier.consistency is Consistency.DEFAULT:
+                self._reusable = None if self._sent_mark is None else (self._sent_mark, barrier)
+            self._returning.answered(waiting - self.barriers.depth)
+            self.driver.causes.clear()
+            self._loading = None
+            for future in futures:
+                if not future.done():
+                    future.set_result(barrier)
+            self._to_send.set()
+
+    def _fresh(self, index: int) -> None:
+        """Takes note that the server was as fresh as the leader, and that the views have reached ``index``."""
+        self._advance_applied(index)
+        if self._contact.next_within_ms:
+            self._reported_at = self._loop.time()
+        if not (self._contact.known_leader and self._contact.caught_up):
+            self._contact = replace(self._contact, known_leader=True, last_contact_ms=0, caught_up=True)
+
+    def _advance_applied(self, index: int) -> None:
+        if index > self.applied.index:
+            self.applied.advance(index)
+
+    def _count(self, consistency: Consistency, served: int) -> None:
+        tally = self._tallies[consistency]
+        tally.barriers += 1
+        tally.reads += served
+
+    def _expire(self) -> None:
+        self._expiry = None
+        waiting = self.barriers.depth
+        expired = self.barriers.expire(self._loop.time())
+        metrics.CLIENT.count("client.rpc.failed", waiting - self.barriers.depth)
+        for future in expired:
+            _refuse(future, self.no_leader_error())
+        deadline = self.barriers.deadline
+        if deadline is not None:
+            self._expiry = self._loop.call_at(deadline, self._expire)
+
+
+def _refuse(future: asyncio.Future[Barrier] | asyncio.Future[None], error: RostraError) -> None:
+    if not future.done():
+        future.set_exception(error)
+        future.exception()  # marks it as retrieved: it is no error if no request waits for it any more

@@ -1,0 +1,183 @@
+"""The hub's Write stream. It is opened for the first write, to the server of the Watch stream, and stays open as long as that one.
+
+``writes`` decides which writes are sent again, and what the result of a write is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import random
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from rostra.common.loop.back_off import BackOff
+from rostra.common.loop.deadlines import Deadlines
+from rostra.common.loop.gathering import ReturningClients
+from rostra.common.loop.until_first_ends import run_until_first_ends
+from rostra.common.model.commands import EncodedCommand
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient, NumberedWrite, WriteStream
+from rostra.common.role_clients.messages import WriteResult
+from rostra.common.rpc.caller import CLIENT, TOKEN
+from rostra.common.tracing.steps import STEP
+from rostra.errors import NoLeader, NotReady, RostraError, Unavailable
+from rostra.views import metrics
+from rostra.views.failover.connection import Connection
+from rostra.views.failover.core import Reason
+from rostra.views.failover.upstreams import Upstream
+from rostra.views.streams.watch_driver import WatchDriver
+from rostra.views.streams.writes import Decided, PendingWrite, Writes
+
+log = logging.getLogger("rostra.views")
+
+MAX_WAIT_S: Final = 0.02
+"""The longest wait of a small batch for the results of earlier ones."""
+
+WriteFuture = asyncio.Future[int]
+"""Gets the index at which a write was applied."""
+
+
+class WriteDriver:
+    """The Write stream. ``connect`` creates the client for an upstream."""
+
+    def __init__(self, connect: Callable[[Upstream], CatalogStreamClient], watch_driver: WatchDriver, rng: random.Random) -> None:
+        self._connect = connect
+        self._watch_driver = watch_driver
+        self._writes: Writes[EncodedCommand, WriteFuture] = watch_driver.writes
+        self._deadlines: Deadlines[PendingWrite[EncodedCommand, WriteFuture]] = Deadlines(self._expire)
+        self._back_off = BackOff(rng)
+        self._to_send = asyncio.Event()
+        self._returning = ReturningClients(lambda: self._writes.queued)
+        self._stopped = False
+        self.on_hello: Callable[[WriteStream], None] = lambda stream: None
+        """Called before a stream is used. Raises if it must not be."""
+
+    async def write(self, prepared: EncodedCommand, timeout_s: float) -> int:
+        """Sends a write, and returns its index when it was applied."""
+        pending = self._begin(prepared, timeout_s)
+        try:
+            return await pending.future
+        finally:
+            self._end(pending)
+
+    def _begin(self, prepared: EncodedCommand, timeout_s: float) -> PendingWrite[EncodedCommand, WriteFuture]:
+        if self._stopped:
+            raise NotReady("the views have stopped")
+        if self._watch_driver.barriers.leaderless:
+            raise self._watch_driver.no_leader_error()
+        self._watch_driver.need()
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        deadline = now + timeout_s
+        pending = self._writes.add(
+            prepared, len(prepared.data), loop.create_future(), now, deadline, TOKEN.get(), CLIENT.get(), STEP.get().trace
+        )
+        self._deadlines.add(pending, deadline)
+        self._to_send.set()
+        return pending
+
+    def _end(self, pending: PendingWrite[EncodedCommand, WriteFuture]) -> None:
+        self._deadlines.discard(pending)
+        self._writes.forget(pending)
+
+    def _expire(self, pending: PendingWrite[EncodedCommand, WriteFuture]) -> None:
+        if not pending.future.done():
+            error = pending.timeout_error()
+            pending.future.set_exception(self._watch_driver.no_leader_error() if isinstance(error, NoLeader) else error)
+
+    def _take(self) -> list[NumberedWrite]:
+        batch = self._writes.take(asyncio.get_running_loop().time())
+        return [NumberedWrite(each.sequence, each.payload, each.timeout_s, each.token, each.client, each.trace) for each in batch]
+
+    async def run(self) -> None:
+        """Keeps a stream open until cancelled. Then all pending writes fail; the error says whether the write may have been applied."""
+        try:
+            while True:
+                while not self._writes.queued:
+                    self._to_send.clear()
+                    await self._to_send.wait()
+                connection = await self._watch_driver.driver.connected()
+                await self._try(connection)
+                if connection is self._watch_driver.driver.connection:
+                    await asyncio.sleep(self._back_off.next_delay_s())
+        finally:
+            self._stop()
+
+    def _stop(self) -> None:
+        self._stopped = True
+        for pending in self._writes.give_up():
+            if not pending.future.done():
+                error = pending.timeout_error()
+                pending.future.set_exception(NotReady("the views have stopped") if isinstance(error, NoLeader) else error)
+                pending.future.exception()
+
+    async def _try(self, connection: Connection) -> None:
+        try:
+            await connection.follow(self._serve(connection), Reason.ENDED)
+        except RostraError as error:
+            log.debug("write stream lost", extra={"upstream": connection.upstream.address, "error": str(error)})
+            metrics.RECONNECTS.labels("write").inc()
+        finally:
+            self._writes.lost()
+
+    async def _serve(self, connection: Connection) -> None:
+        take_progress = partial(self._watch_driver.take_progress, connection.watch_id)
+        async with self._connect(connection.upstream).write(connection.watch_id, take_progress) as stream:
+            self._watch_driver.check_cluster(connection.upstream, stream.cluster_id)
+            self.on_hello(stream)
+            await run_until_first_ends(views_write_receiver=self._receive(stream), views_write_sender=self._send(stream))
+
+    async def _send(self, stream: WriteStream) -> None:
+        while True:
+            while batch := self._take():
+                if refusal := stream.refusal_of(batch[0].write):  # a large write is alone in its batch
+                    decided = self._writes.result(WriteResult(batch[0].sequence, 0, refusal))
+                    assert isinstance(decided, Decided), "the refusal is final"
+                    _resolve(decided)
+                else:
+                    await stream.send(batch)
+                    await self._gather()
+            self._to_send.clear()
+            await self._to_send.wait()
+            await self._gather()
+
+    async def _gather(self) -> None:
+        """Lets the next batch grow, because a batch costs as much as ten writes (docs/design/channels.md#gathering-requests)."""
+        if self._writes.should_wait:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(MAX_WAIT_S):
+                    while self._writes.should_wait:
+                        self._to_send.clear()
+                        await self._to_send.wait()
+        await self._returning.wait()
+
+    async def _receive(self, stream: WriteStream) -> None:
+        while True:
+            refused: RostraError | None = None
+            results = await stream.receive()
+            self._returning.answered(len(results))
+            if results:
+                self._writes.time_round_trip(results[-1], asyncio.get_running_loop().time())
+            if self._writes.should_wait:
+                self._to_send.set()  # the sender checks again after these results
+            for result in results:
+                decided = self._writes.result(result)
+                if isinstance(decided, Decided):
+                    self._back_off.reset()
+                    _resolve(decided)
+                elif decided is not None:
+                    refused = result.error
+            if refused is not None:
+                # All pending writes are sent again a little later, in their order.
+                raise Unavailable(f"a write has to be sent again: {refused}")
+
+
+def _resolve(decided: Decided[WriteFuture]) -> None:
+    if decided.future.done():
+        return
+    if decided.error is not None:
+        decided.future.set_exception(decided.error)
+    else:
+        decided.future.set_result(decided.index)

@@ -1,0 +1,65 @@
+"""``rostra rotate backup-key``: what happens to the file, and what the wait for a backup says."""
+
+from __future__ import annotations
+
+import pytest
+
+from rostra.cli.commands import rotate, rotate_backup_key
+from rostra.common.backup.seal import new_key, recipient_of
+from rostra.common.backup.sources import read_keys
+from rostra.errors import BadRequest, Conflict
+
+from ..scripted_agent import Agent
+
+OLD_KEY, OLD = new_key()
+
+
+def status(**server):
+    usual = {"Node": "s1", "Saves": True, "Current": False, "Failing": False, "Older": False, "OwnKey": ""}
+    return {"Nodes": 1, "Backups": {"Key": OLD, "Servers": [usual | server]}}
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_the_file_keeps_its_keys(tmp_path, capsys, encoding):
+    file = tmp_path / "backup.key"
+    file.write_bytes(OLD_KEY.strip().replace("\n", "\r\n").encode(encoding))
+    rotate_backup_key.change(Agent(status(), status()), file)
+    old, new = map(recipient_of, read_keys(str(file)))
+    assert (old, file.stat().st_mode & 0o777) == (OLD, 0o600)
+    assert f"sealed to {new}." in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("text", "answer", "error"),
+    [("{}", status(), BadRequest), (OLD_KEY, status(OwnKey="off"), Conflict), (OLD_KEY, {}, Conflict)],
+    ids=["no keys", "a setting", "a leader of 0.4"],
+)
+def test_a_refusal_leaves_the_file_alone(tmp_path, text, answer, error):
+    file = tmp_path / "backup.key"
+    file.write_text(text)
+    with pytest.raises(error):
+        rotate_backup_key.change(Agent(answer), file)
+    assert file.read_text() == text
+
+
+def test_a_private_key_is_not_sent():
+    with pytest.raises(BadRequest, match="public half"):
+        rotate_backup_key.change(Agent(), None, OLD_KEY.split()[-1])
+
+
+@pytest.mark.parametrize(
+    ("last", "said"),
+    [
+        (status(Current=True), "has the present members"),
+        (status(Saves=False), "No server has -backup-to"),
+        (status(Failing=True), "Backups fail on s1"),
+        (status(Older=True), "Version 0.4 runs on s1"),
+        ({"Nodes": 1}, "only by the clock"),
+    ],
+)
+def test_the_advice_to_save_by_hand_comes_only_if_the_servers_do_not(monkeypatch, capsys, last, said):
+    monkeypatch.setattr(rotate, "LOOK_S", 0.0)
+    is_saved = rotate.wait_for_backup(Agent(status(), last))
+    printed = capsys.readouterr().out
+    assert said in printed
+    assert is_saved == ("present" in said) == ("Save a backup now" not in printed)

@@ -1,0 +1,106 @@
+"""What tokens permit in this process: the recovery token, and the time without a server."""
+
+from __future__ import annotations
+
+import pytest
+
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.topics import NODES
+from rostra.common.rpc.caller import acting_for
+from rostra.errors import NotServed, PermissionDenied
+from rostra.views.access.callers import Callers, DownPolicy, present_caller
+
+from .known_tokens import KnownTokens, callers_of
+
+RECOVERY = "known to this agent only"
+POLICIES = tuple(DownPolicy)
+
+
+@pytest.mark.parametrize("down_policy", POLICIES)
+async def test_the_recovery_token_operates_its_agent_also_without_servers(down_policy: DownPolicy) -> None:
+    callers, tokens = callers_of({}, down_policy)
+    tokens.upstream = ""
+    callers.set_recovery(RECOVERY, "n1")
+    rights = await callers.rights(RECOVERY)
+    caller = rights.caller
+    assert caller.allows(Resource.AGENT, Level.WRITE, "n1")
+    assert caller.allows(Resource.NODE, Level.READ, "any")
+    assert not caller.allows(Resource.AGENT, Level.READ, "n2")
+    assert not caller.allows(Resource.NODE, Level.WRITE, "n1")
+    assert not caller.allows(Resource.SERVICE, Level.READ, "web")
+    with pytest.raises(NotServed, match="no server answers"):
+        rights.see((NODES,))
+
+
+async def test_a_secret_that_the_catalog_knows_too_has_the_rights_of_both() -> None:
+    callers, tokens = callers_of({"twin": 'operator = "write"'})
+    callers.set_recovery(RECOVERY, "n1")
+    alone = await callers.rights(RECOVERY)
+    with pytest.raises(PermissionDenied, match=r"^ACL not found$"):
+        alone.see((NODES,))
+    tokens.set(RECOVERY, 'operator = "write"')
+    both, twin = await callers.rights(RECOVERY), await callers.rights("twin")
+    assert not alone.is_current
+    assert both.caller.allows(Resource.OPERATOR, Level.WRITE)
+    assert both.caller.allows(Resource.AGENT, Level.WRITE, "n1")
+    assert not both.caller.allows(Resource.AGENT, Level.READ, "n2")
+    assert both.see((NODES,)) == twin.see((NODES,))
+    assert both.scope != twin.scope, "they must not share answers"
+    assert both.caller.visible_set(Resource.NODE) != twin.caller.visible_set(Resource.NODE)
+    tokens.remove(RECOVERY)
+    again = await callers.rights(RECOVERY)
+    assert not both.is_current
+    assert again.caller.allows(Resource.AGENT, Level.WRITE, "n1")
+    assert not again.caller.allows(Resource.OPERATOR, Level.WRITE)
+
+
+async def test_the_rights_of_the_catalog_come_back_with_a_server() -> None:
+    tokens, now_ns = KnownTokens({RECOVERY: 'operator = "write"'}), [10**9]
+    callers = Callers(tokens, "dc1", DownPolicy.DENY, clock_ns=lambda: now_ns[0])
+    callers.set_recovery(RECOVERY, "n1")
+    assert (await callers.rights(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
+    tokens.upstream = ""
+    callers.lost()
+    caller = (await callers.rights(RECOVERY)).caller
+    assert (caller.allows(Resource.AGENT, Level.WRITE, "n1"), caller.allows(Resource.OPERATOR, Level.WRITE)) == (True, False)
+    tokens.upstream = "here"
+    now_ns[0] += 2 * 10**9
+    assert (await callers.rights(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
+
+
+async def test_a_new_recovery_token_replaces_the_former_one() -> None:
+    callers, _ = callers_of({RECOVERY: 'operator = "write"'})
+    assert (await callers.rights(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
+    callers.set_recovery(RECOVERY, "n1")
+    rights = await callers.rights(RECOVERY)
+    assert rights.caller.allows(Resource.AGENT, Level.WRITE, "n1")
+    callers.set_recovery("", "n1")
+    assert not rights.is_current
+    assert not (await callers.rights(RECOVERY)).caller.allows(Resource.AGENT, Level.WRITE, "n1")
+    assert (await callers.rights(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
+    assert not (await callers.rights("")).caller.allows(Resource.NODE, Level.READ)
+
+
+@pytest.mark.parametrize("down_policy", POLICIES)
+async def test_without_servers_an_unknown_token_may_do_nothing(down_policy: DownPolicy) -> None:
+    callers, tokens = callers_of({}, down_policy)
+    tokens.upstream = ""
+    for _ in range(2):
+        if down_policy is DownPolicy.ALLOW:
+            assert (await callers.rights("never seen")).caller.allows(Resource.AGENT, Level.READ, "n1")
+        else:
+            with pytest.raises(NotServed):
+                await callers.rights("never seen")
+
+
+async def test_the_present_caller_is_that_of_the_task() -> None:
+    callers, tokens = callers_of({"web": 'service "web" { policy = "read" }'})
+    with acting_for("web"):
+        caller = await present_caller(callers)
+    assert caller is not None
+    assert caller.allows(Resource.SERVICE, Level.READ, "web")
+    assert await present_caller(None) is None
+    assert await present_caller(Callers(KnownTokens({}), "dc1")) is None
+    tokens.remove("web")
+    with acting_for("web"), pytest.raises(PermissionDenied, match=r"^ACL not found$"):
+        await present_caller(callers)
