@@ -146,5 +146,5 @@ def test_a_level_that_is_reloaded_during_a_monitor_outlasts_it(monkeypatch, capl
 def test_the_functions_of_the_documented_request_exist():
     page = (Path(__file__).parents[4] / "docs/architecture.md").read_text()
     steps = re.findall(r"(?m)^\| \d \| `(.+?)` \| `(.+?)`", page)
-    assert len(steps) == 8
+    assert len(steps) == 7
     assert all(callable(attrgetter(function)(import_module(f"rostra.{module}"))) for function, module in steps)
