@@ -9,14 +9,16 @@ from .facts import assert_kept
 pytestmark = [pytest.mark.ci, pytest.mark.process]
 
 COMMAND = re.compile(r"(?m)^complete -c rostra -n '__rostra_after ?([^']*)' -a (\S+)")
-FLAG = re.compile(r"(?m)^complete -c rostra -n '__rostra_in ([^']*)' -o (\S+)( -[xr])?(?: -a '([^']*)')?")
+FLAG = re.compile(r"(?m)^complete -c rostra -n '__rostra_(?:in|after) ?([^']*)' -o (\S+)( -[xr])?(?: -a '([^']*)')?")
 
 
 def facts(program, directory):
     script = program.run(directory, "completion", "fish").stdout
     for group, word in COMMAND.findall(script):
         yield f"{group} {word}".strip(), "exists"
-    for command, flag, takes_value, choices in FLAG.findall(script):
+    flags = FLAG.findall(script)
+    assert len(flags) == script.count("' -o ")
+    for command, flag, takes_value, choices in flags:
         yield command, f"-{flag}", "takes a value" if takes_value else "is a switch"
         for choice in choices.split():
             yield command, f"-{flag}", "accepts", choice
