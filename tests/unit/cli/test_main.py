@@ -170,7 +170,7 @@ def test_a_client_command_imports_neither_a_server_library_nor_anything_slow(age
 
 
 SHARED = """
-rostra rostra.version rostra.errors rostra.hidden rostra.common rostra.common.terminal rostra.common.text.text_files
+rostra rostra.version rostra.errors rostra.hidden rostra.common rostra.common.text rostra.common.terminal rostra.common.text.text_files
 rostra.cli rostra.cli.entry rostra.cli.main rostra.cli.exits rostra.cli.flags rostra.cli.output rostra.cli.commands
 rostra.cli.http_api rostra.cli.http_wire rostra.client rostra.client.errors rostra.client.settings
 rostra.connecting rostra.connecting.blocking rostra.connecting.keepalive rostra.connecting.rules
@@ -180,7 +180,8 @@ STANDARD = "__future__, binascii, collections.abc, contextlib, errno, gc, import
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
-    ("command", "own"), [("members", "rostra.cli.commands.members"), ("kv get a", "rostra.cli.commands.kv_get rostra.cli.kv.key_store")]
+    ("command", "own"),
+    [("members", "rostra.cli.commands.members"), ("kv get a", "rostra.cli.commands.kv_get rostra.cli.kv rostra.cli.kv.key_store")],
 )
 def test_an_installed_command_imports_only_its_own_module_and_the_http_client(
     agent: FakeAgent, tmp_path: Path, command: str, own: str
